@@ -123,3 +123,16 @@ pub fn of_maps(pid: u32) -> u64 {
     });
     by_id.collect::<BTreeMap<u64, u64>>().values().sum()
 }
+
+/// The seconds of CPU time of all processes that this one has waited for.
+pub fn time_of_ended_children() -> f64 {
+    let stat = std::fs::read_to_string("/proc/self/stat").expect("/proc is mounted");
+    // Fields 16 and 17 in proc_pid_stat(5). Field 3 is the first after the name.
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
+    let ticks: f64 = fields
+        .skip(13)
+        .take(2)
+        .filter_map(|of| of.parse::<f64>().ok())
+        .sum();
+    ticks / rustix::param::clock_ticks_per_second() as f64
+}

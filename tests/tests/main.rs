@@ -10,6 +10,7 @@ mod capacity;
 mod cgroups;
 mod churn;
 mod claimed;
+mod collect;
 mod commands;
 mod connected;
 mod connects;

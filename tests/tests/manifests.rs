@@ -147,6 +147,7 @@ fn chart_values_change_the_rendered_objects() {
     let arguments = |values: &str| container(&rendered(values))["args"].to_string();
     assert!(!arguments("").contains("redact"));
     assert!(arguments("redactNames=true").contains("--redact-names"));
+    assert!(arguments("collect=basic").contains("--collect=basic"));
     for off in ["protocolHeaders=off", "protocolHeaders=false"] {
         assert!(arguments(off).contains("--protocol-headers=off"));
     }

@@ -58,7 +58,7 @@ use self::{
     flows::Flows,
     lifecycle::Lifecycles,
     locks::lock,
-    node_facts::{Looker, Watcher},
+    node_facts::{Looker, Questions, Watcher},
     peer_sums::PeerSums,
     probes::Probes,
     reader::Reader,
@@ -89,7 +89,7 @@ use crate::{
     },
     host::capabilities,
     pods::{Ask, Host, Resolver, kubernetes::Directory},
-    settings::{PodSeries, Settings},
+    settings::{Collect, PodSeries, Settings},
     sys,
 };
 
@@ -117,6 +117,7 @@ pub struct Engine {
     onsets: Mutex<Vec<Onset>>,
     traces: Traces,
     looker: Looker,
+    questions: Arc<Questions>,
     each: Each,
     directory: Option<Arc<Directory>>,
     stop: CancellationToken,
@@ -220,7 +221,7 @@ impl Engine {
             agent: AgentInfo {
                 node: settings.node.clone(),
                 shared_kernel: node,
-                reads_headers: settings.reads_headers,
+                reads_headers: settings.reads_headers && settings.collect == Collect::All,
                 dns_ports: settings.dns_ports.clone(),
                 window: settings.window,
                 since: memory.as_ref().map_or(watched_since, |saved| saved.since),
@@ -282,7 +283,9 @@ impl Engine {
             directory: directory.clone(),
             window: settings.window,
         };
+        let questions = Arc::new(Questions::new()?);
         let watcher = Watcher {
+            questions: questions.clone(),
             reports: collector.reports(),
             hub: hub.clone(),
             resolver: resolver.clone(),
@@ -329,6 +332,7 @@ impl Engine {
             onsets: Mutex::default(),
             traces,
             looker,
+            questions,
             each,
             directory,
             stop,
@@ -427,6 +431,20 @@ impl Engine {
         self.reports.latest()
     }
 
+    /// A report whose counters are at most about a second old. May block while they are read.
+    pub fn recent_report(&self) -> Arc<NodeReport> {
+        let latest = self.reports.latest();
+        if latest.at.elapsed() < reports::COLLECT_INTERVAL {
+            return latest;
+        }
+        self.reports.fresh().unwrap_or(latest)
+    }
+
+    /// When a failure last occurred that does not repeat a recent one.
+    pub fn last_news(&self) -> Option<Instant> {
+        self.hub.last_news()
+    }
+
     /// What `top`, `why` and `doctor` read. Blocks while the counters are read.
     pub fn snapshot_now(&self) -> Result<Snapshot> {
         self.fresh_snapshot(Detail::All)
@@ -442,6 +460,7 @@ impl Engine {
     }
 
     fn fresh_snapshot(&self, detail: Detail) -> Result<Snapshot> {
+        self.questions.await_facts();
         let mut report = self.reports.fresh()?;
         if self.catch_up() {
             report = self.reports.fresh()?;
@@ -554,7 +573,11 @@ impl Engine {
 
 /// Logs the hooks that do not run, or not fully. An error if no hook can count anything.
 fn check_hooks(programs: &Loaded) -> Result<()> {
-    let impaired = || programs.hooks.iter().filter(|hook| !hook.reason.is_empty());
+    let wanted = programs
+        .hooks
+        .iter()
+        .filter(|hook| hook.state != State::Off);
+    let impaired = || wanted.clone().filter(|hook| !hook.reason.is_empty());
     for status in impaired() {
         tracing::warn!(
             "hook {} is {}: {}",
@@ -575,6 +598,7 @@ fn check_hooks(programs: &Loaded) -> Result<()> {
 
 /// The settings of the eBPF programs.
 fn parameters(settings: &Settings, node: Option<Node>) -> Parameters {
+    let follows_calls = settings.collect == Collect::All;
     Parameters {
         node,
         event_rate: settings.event_rate,
@@ -584,5 +608,6 @@ fn parameters(settings: &Settings, node: Option<Node>) -> Parameters {
         silent_ports: settings.silent_ports.clone(),
         silent_after: settings.silent_after,
         reads_headers: settings.reads_headers,
+        follows_calls,
     }
 }

@@ -13,6 +13,7 @@ use tracer_common::dns::sample::ANSWER;
 use crate::{
     dns,
     drops::accept_queue::drops_unaccepted,
+    layout::FOLLOWS_CALLS,
     packet::{self, ACK, RST, Segment},
     tcp::segments,
     udp,
@@ -25,7 +26,7 @@ const PASS: i32 = 1;
 pub fn dns_egress(ctx: SkBuffContext) -> i32 {
     let mut segment = Segment::default();
     if let Some(carrier) = packet::carrier::<true>(&ctx, |_| (), |parsed| segment = parsed) {
-        if !dns::leaves(&ctx, &carrier) {
+        if !dns::leaves(&ctx, &carrier) && FOLLOWS_CALLS.load() != 0 {
             udp::udp_leaves(ctx.skb.skb);
         }
     } else {
@@ -38,6 +39,9 @@ pub fn dns_egress(ctx: SkBuffContext) -> i32 {
 #[cgroup_skb(ingress)]
 pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
     let on_control = |flags: u8| {
+        if FOLLOWS_CALLS.load() == 0 {
+            return;
+        }
         if flags & RST != 0 {
             segments::tcp_note_reset(ctx.skb.skb, (flags & ACK) as u64);
         } else if flags & ACK == 0 {
@@ -46,7 +50,7 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
     };
     let mut segment = Segment::default();
     if let Some(carrier) = packet::carrier::<false>(&ctx, on_control, |parsed| segment = parsed) {
-        if !dns::arrives(&ctx, &carrier) {
+        if !dns::arrives(&ctx, &carrier) && FOLLOWS_CALLS.load() != 0 {
             udp::udp_arrives(ctx.skb.skb);
         }
     } else {

@@ -137,6 +137,9 @@ constants! {
     /// that keep a connection may send more. 0 on kernels where the verifier would take too many steps.
     STREAM_MESSAGES: u32 = 8;
 
+    /// Not 0: the programs follow connections, and count calls by peer. 0 with `--collect basic`.
+    FOLLOWS_CALLS: u32 = 1;
+
     /// Not 0: the programs read the headers of protocols in TCP segments (`--protocol-headers`).
     READS_HEADERS: u32 = 1;
 

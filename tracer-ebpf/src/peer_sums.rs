@@ -14,7 +14,7 @@ use tracer_common::{
 };
 
 use crate::{
-    layout::JIFFY_NS,
+    layout::{FOLLOWS_CALLS, JIFFY_NS},
     maps::{PEER_QUOTAS, PEER_SUM_SETS, PEER_SUMS, PEER_SUMS_LOST},
     sets::{Cache, NOWHERE, Tagged, clear, oldest},
     util::{add, compare_exchange, hide_from_verifier},
@@ -60,6 +60,9 @@ pub fn has(key: &Key) -> bool {
 /// The place that counts for this key: its own, or a merged one. If there is none, [`sums`] counts the loss.
 #[inline(always)]
 pub fn place(key: &Key) -> u64 {
+    if FOLLOWS_CALLS.load() == 0 {
+        return NOWHERE;
+    }
     let (owner, [low, high]) = (key.owner, key.address);
     peer_sums_place(owner.cgroup_id, owner.net_cookie, low, high, key.details)
 }
@@ -67,6 +70,9 @@ pub fn place(key: &Key) -> u64 {
 /// The counters at a place. Without a place, `calls` count as lost.
 #[inline(always)]
 pub fn sums(place: u64, calls: u64) -> Option<&'static mut Sums> {
+    if FOLLOWS_CALLS.load() == 0 {
+        return None;
+    }
     if let Some(entry) = CACHE.at(place as u32) {
         return Some(&mut entry.sums);
     }

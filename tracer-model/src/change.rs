@@ -231,3 +231,18 @@ pub enum Action {
     #[serde(other)]
     Changed,
 }
+
+/// The time of the last change that is not about pods. Pods and their devices come and go all the time. If that matters, it
+/// causes a new kind of failure.
+pub fn last_of_network(changes: &[Change]) -> Option<&str> {
+    let is_of_pods = |of: &Change| match of.object {
+        Object::Pod { .. } | Object::Workload { .. } | Object::Endpoints { .. } => true,
+        Object::Device { .. } => of.action == Action::Deleted,
+        _ => false,
+    };
+    let others = changes.iter().filter(|of| !is_of_pods(of));
+    others
+        .flat_map(|of| of.again.iter().chain([&of.time]))
+        .map(String::as_str)
+        .max()
+}

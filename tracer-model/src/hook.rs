@@ -9,8 +9,7 @@ pub enum State {
     Degraded,
     /// It cannot run.
     Unavailable,
-    /// It was not started. No hook is in this state now, because none can be switched off. It stays because `off` is a
-    /// documented value of the label `state`, which queries and alerts may name.
+    /// The settings leave it out.
     Off,
 }
 

@@ -100,7 +100,7 @@ pub async fn run(config: Config, log_format: LogFormat) -> Result<()> {
         services.spawn(http::serve_api(
             api,
             Arc::clone(&engine),
-            watcher.history(),
+            watcher.asker(),
             observations,
         ));
     }

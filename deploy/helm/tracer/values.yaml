@@ -72,6 +72,9 @@ logEvents: false
 # Lets the agent follow the packets of calls that get lost, for a few seconds at a time.
 tracing: true
 
+# What the agents watch: all, or basic for only neighbour tables, DNS lookups and their dropped packets.
+collect: all
+
 # "on": the kernel programs read the headers of HTTP, TLS and database protocols, and report only numbers. Or "off".
 protocolHeaders: "on"
 

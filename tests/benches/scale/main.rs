@@ -28,6 +28,7 @@ const TIME: Duration = Duration::from_secs(15);
 /// The agent's threads that ask conntrack, cgroup files and network cards for evidence. They also name the other end of
 /// each event.
 const EVIDENCE: [&str; 3] = ["tracer-facts", "tracer-names", "tracer-ports"];
+const QUESTIONS: u32 = 5;
 const MIB: f64 = (1 << 20) as f64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -61,6 +62,8 @@ struct Row {
     scrape_ms: Spread,
     /// The whole command `tracer why`, right after the load.
     why_ms: Spread,
+    /// Its CPU time, and what the agent uses meanwhile.
+    why_cpu_ms: f64,
 }
 
 fn milliseconds<T>(work: impl FnOnce() -> T) -> f64 {
@@ -109,7 +112,10 @@ fn measure(build: &Build, agent: &Agent, pods: &[Netns], load: Load) -> Result<R
     let [cpu, evidence] =
         [0, 1].map(|i| (after[i] - before[i]) * 1e3 / begun.elapsed().as_secs_f64());
     let resident_mib = resident(pid) as f64 / MIB;
-    let why_ms = Spread::of((0..5).map(|_| milliseconds(|| why(build, agent))));
+    let used = || processor_time(pid) + tests::memory::time_of_ended_children();
+    let before_why = used();
+    let why_ms = Spread::of((0..QUESTIONS).map(|_| milliseconds(|| why(build, agent))));
+    let why_cpu_ms = (used() - before_why) * 1e3 / f64::from(QUESTIONS);
     // The next reading is complete.
     sleep(Duration::from_secs(1));
     Ok(Row {
@@ -126,6 +132,7 @@ fn measure(build: &Build, agent: &Agent, pods: &[Netns], load: Load) -> Result<R
         evidence_ms_per_second: evidence,
         scrape_ms: Spread::of(scrapes.into_iter()).context("no scrapes")?,
         why_ms: why_ms.context("no verdicts")?,
+        why_cpu_ms,
     })
 }
 
@@ -155,11 +162,11 @@ fn with_pods(
 
 fn print(rows: &[Row]) {
     println!(
-        "build     pods  connections  failures/s  refused  counted  resident MiB  peak MiB  maps MiB  CPU ms/s  for evidence  scrape ms  why ms"
+        "build     pods  connections  failures/s  refused  counted  resident MiB  peak MiB  maps MiB  CPU ms/s  for evidence  scrape ms  why ms  its CPU ms"
     );
     for row in rows {
         println!(
-            "{:8} {:5} {:12} {:11.0} {:8} {:8} {:13.1} {:9.1} {:9.1} {:9.1} {:13.1} {:10.1} {:7.0}",
+            "{:8} {:5} {:12} {:11.0} {:8} {:8} {:13.1} {:9.1} {:9.1} {:9.1} {:13.1} {:10.1} {:7.0} {:11.0}",
             row.build,
             row.pods,
             row.connections,
@@ -173,6 +180,7 @@ fn print(rows: &[Row]) {
             row.evidence_ms_per_second,
             row.scrape_ms.median,
             row.why_ms.median,
+            row.why_cpu_ms,
         );
     }
     let cpu = |build| {

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use tests::bench::builds::launch_by;
-use tests::bench::{Interrupt, Spread, loaded, setting};
+use tests::bench::builds::{BASIC, launch_by, with_basic};
+use tests::bench::{Interrupt, loaded, setting};
 use tests::crowd::{HUB, PORT, look_up};
 use tests::netns::DEVICE;
 use tests::nft::Rules;
@@ -28,8 +28,9 @@ use self::server::{ApiServer, SERVICES};
 use crate::table::Table;
 use crate::{Build, add_agent, load, node};
 
-const ROUNDS: usize = Spread::ENOUGH;
-const SECONDS: u64 = 15;
+const ROUNDS: usize = 2;
+/// Long enough for the work that an agent does seldom.
+const SECONDS: u64 = 120;
 /// An agent has finished its start after this time, and has seen each fault in each of its pods.
 const SETTLE: Duration = Duration::from_secs(10);
 /// The lasting pods of one Service.
@@ -150,7 +151,7 @@ fn check_names(agent: &Agent, (name, binary): &Build, newest: &Pod) -> Result<()
     ] {
         let mut texts = findings.clone().map(Value::to_string);
         ensure!(
-            texts.any(|text| text.contains(clients) && text.contains(service)),
+            *name == BASIC || texts.any(|text| text.contains(clients) && text.contains(service)),
             "{name} has no finding about {clients}* and {service}: {verdict:#}"
         );
     }
@@ -182,6 +183,7 @@ pub fn measure(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Re
             return Ok(());
         }
     };
+    let builds = &with_basic(builds);
     let lab = Lab::new();
     let backend = lab.pod("ledger", 1, 1);
     let gateway = backend.hub(Family::V4);

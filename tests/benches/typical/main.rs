@@ -189,6 +189,7 @@ fn typical(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result
 fn full(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()> {
     let copies = setting("TRACER_BENCH_ROUNDS", PAIRS)?;
     ensure!(copies > 0, "TRACER_BENCH_ROUNDS must be at least 1");
+    let builds = &builds::with_basic(builds);
     let lab = Lab::new();
     let (crowd, _names, _server) = node(&lab, FULL_NODE);
     // How much of a binary is resident depends on how it got into the page cache. So all are read from the disk.
@@ -235,6 +236,10 @@ fn full(builds: &[Build], table: &mut Table, interrupt: &Interrupt) -> Result<()
     add(
         "250 pods at rest: anonymous, MiB",
         memory(&agents, anonymous),
+    );
+    add(
+        "250 pods at rest: anonymous and eBPF maps, MiB",
+        memory(&agents, |pid| anonymous(pid) + of_maps(pid)),
     );
     add("250 pods at rest: series", series(&agents));
     agents.drain(builds.len()..).for_each(Agent::stop_cleanly);

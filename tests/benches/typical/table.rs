@@ -46,6 +46,7 @@ impl Table {
             }
             for (program, base, label) in [
                 ("tracer", "baseline", "ratio"),
+                (tests::bench::builds::BASIC, "baseline", "basic/baseline"),
                 (EMPTY, "baseline", "empty/baseline"),
                 (AGAIN, "tracer", "again/tracer"),
             ] {

@@ -13,15 +13,27 @@ pub fn all() -> Vec<Build> {
     builds
 }
 
+/// The name of the binary under test while it runs with `--collect basic`.
+pub const BASIC: &str = "basic";
+
+/// The same, and [`BASIC`].
+pub fn with_basic(builds: &[Build]) -> Vec<Build> {
+    [builds, &[(BASIC, builds[0].1.clone())]].concat()
+}
+
 /// Starts its agent, and does not wait.
 pub fn launch(build: &Build, arguments: &[&str]) -> Agent {
     launch_by(&[], build, arguments)
 }
 
 /// The same by a wrapper, such as `env …`.
-pub fn launch_by(wrapper: &[&str], (_, path): &Build, arguments: &[&str]) -> Agent {
+pub fn launch_by(wrapper: &[&str], (name, path): &Build, arguments: &[&str]) -> Agent {
+    let choice = (*name == BASIC).then_some("--collect=basic");
     let instead = ["sh", "-c", "shift; exec \"$0\" \"$@\"", path];
-    Agent::launch(&[wrapper, &instead].concat(), arguments)
+    Agent::launch(
+        &[wrapper, &instead].concat(),
+        &[arguments, choice.as_slice()].concat(),
+    )
 }
 
 /// Starts its agent, and waits until it is ready.

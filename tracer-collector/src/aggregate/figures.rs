@@ -121,9 +121,16 @@ pub(super) struct Windows {
     found: Window,
     episodes: Episodes,
     server_failures: ServerFailures,
+    /// The last [`Figures::failure_sum`], and the second in which it grew.
+    failures: (u64, Option<u64>),
 }
 
 impl Windows {
+    /// True if anything has failed in the window.
+    pub(super) fn has_failures(&self, (second, span): (u64, u64)) -> bool {
+        self.failures.1.is_some_and(|at| second < at + span)
+    }
+
     /// Adds the counters' growth since this agent's start (`grown`), and sets the ratios and the episodes in `figures`.
     /// Earlier counts belong to no window, because their time is unknown.
     pub(super) fn note(
@@ -132,6 +139,10 @@ impl Windows {
         figures: &mut Figures,
         grown: &Figures,
     ) {
+        let failures = grown.failure_sum();
+        if failures != self.failures.0 {
+            self.failures = (failures, Some(second));
+        }
         let totals = grown.totals();
         self.neigh.note(second, totals.neighbour, span);
         self.dns.note(second, totals.dns, span);
@@ -179,6 +190,14 @@ impl Figures {
                 failed: self.tcp.failed(),
             },
         }
+    }
+
+    /// How many kinds of failure have occurred in the window.
+    pub fn failing_kinds(&self) -> usize {
+        self.episodes
+            .iter()
+            .filter(|of| of.recent.failed > 0)
+            .count()
     }
 
     /// The share of names without an address, given their number in the window. Empty answers are no attempts, because most

@@ -2,6 +2,7 @@
 
 pub mod dead_endpoints;
 pub mod episodes;
+mod failing;
 pub mod figures;
 pub mod forecast;
 pub mod history;
@@ -37,6 +38,7 @@ use tracer_model::owner::Owner;
 
 use self::{
     dead_endpoints::DeadEndpoints,
+    failing::Failing,
     figures::Windows,
     ledger::{Additive, Ledger},
     shares::Shares,
@@ -79,6 +81,8 @@ pub struct Aggregate {
     #[serde(skip)]
     windows: HashMap<Arc<Owner>, Windows>,
     #[serde(skip)]
+    failing: Vec<Failing>,
+    #[serde(skip)]
     gone: HashMap<Arc<Owner>, Instant>,
     /// What the kernel's maps held at the last reading.
     #[serde(skip)]
@@ -106,6 +110,7 @@ impl Aggregate {
             node_windows: Windows::default(),
             found: None,
             windows: HashMap::new(),
+            failing: Vec::new(),
             gone: HashMap::new(),
             reading: Reading::default(),
             figures: Arc::default(),
@@ -335,6 +340,7 @@ impl Aggregate {
         self.follow_replacements(&mut node, resolver);
         self.note_windows(&mut node, (second, span));
         self.reading = reading;
+        self.note_keys_of_failing();
         self.figures = Arc::new(node);
     }
 
@@ -361,6 +367,7 @@ impl Aggregate {
         let (neigh, forwarded) = (self.neigh.before(), self.forwarded.before());
         let (dns, tcp) = (self.dns.before(), self.tcp.before());
         let (lost, lost_before) = (self.receivers.totals(), self.receivers.before());
+        self.failing.clear();
         for (owner, figures) in &mut node.owners {
             let mut before = Figures {
                 neigh: of_owner(&neigh, owner),
@@ -377,6 +384,9 @@ impl Aggregate {
             }
             let windows = self.windows.entry(owner.clone()).or_default();
             windows.note(seconds, figures, &grown);
+            if windows.has_failures(seconds) {
+                self.failing.push(Failing::new(owner.clone(), grown));
+            }
         }
         if self.windows.len() > node.owners.len() {
             self.windows

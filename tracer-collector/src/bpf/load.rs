@@ -99,7 +99,10 @@ impl Loaded {
         if let Some((obstacle, why)) = offsets.features.why_never() {
             return Err(obstacle::error(obstacle, why));
         }
-        let declared = object_maps::declared()?;
+        let mut declared = object_maps::declared()?;
+        if !parameters.follows_calls {
+            object_maps::shrink_maps_of_calls(&mut declared);
+        }
         // Created before the wait for the functions' addresses: a new loader parses the kernel's BTF, which takes as long.
         let mut first_loader = Some(loader());
         let functions = functions.ranges();
@@ -119,7 +122,7 @@ impl Loaded {
         let hidden = functions.as_ref().err().map(|why| format!("{why:#}"));
         // The order matters. Cgroup names come before the counters that use them. Drops and answers come before queries, so
         // that the end of every counted query is seen.
-        let plans = [
+        let (hooks, off): (Vec<Hook>, Vec<Hook>) = [
             Hook::Cgroups,
             Hook::Drops,
             Hook::Neigh,
@@ -127,7 +130,9 @@ impl Loaded {
             Hook::Tcp,
             Hook::Dns,
         ]
-        .map(|hook| {
+        .into_iter()
+        .partition(|hook| *hook != Hook::Tcp || parameters.follows_calls);
+        let plans = hooks.into_iter().map(|hook| {
             let plan = plan(hook, offsets, hidden.as_deref());
             let plan = plan.and_then(|plan| match &no_runs {
                 Some(why) => plan.without_runs(hook, why),
@@ -135,6 +140,7 @@ impl Loaded {
             });
             (hook, plan)
         });
+        let plans: Vec<_> = plans.collect();
         let mut verified = |cast: Option<Cast>| -> Result<(Self, Maps, u64)> {
             let mut loader = first_loader.take().unwrap_or_else(loader);
             for (name, map) in &declared {
@@ -185,6 +191,7 @@ impl Loaded {
             let status = programs.start(hook, plan, offsets, attach);
             programs.hooks.push(status);
         }
+        programs.hooks.extend(off.into_iter().map(HookStatus::off));
         programs.hooks.sort_by_key(|status| status.hook);
         if let Some(why) = no_collections {
             programs.watch_periodic_work(attach, &why);
@@ -220,12 +227,13 @@ impl Loaded {
 
     /// Runs the verifier on the hooks' programs, except those that are pinned in the state directory already.
     fn verify(&mut self, plans: &[(Hook, Result<Plan>)], offsets: &Offsets) {
+        let has_tcp = plans.iter().any(|(hook, _)| *hook == Hook::Tcp);
         let plans = plans.iter().filter_map(|(_, plan)| plan.as_ref().ok());
         let mut names: Vec<_> = plans.flat_map(|plan| plan.load.iter().copied()).collect();
         if why_no_sends(offsets).is_none() {
             names.extend(mechanisms::sends().map(|(name, _)| name));
         }
-        if socket_calls::why_not(&offsets.features).is_none() {
+        if has_tcp && socket_calls::why_not(&offsets.features).is_none() {
             names.extend(mechanisms::socket_calls().map(|(name, _)| name));
         }
         names.retain(|name| {

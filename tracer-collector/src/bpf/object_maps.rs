@@ -16,6 +16,27 @@ const LRU_ENTRIES_PER_CPU: u32 = 256;
 /// Enough for 512 CPUs. All LRU maps together take 178 KB for each CPU, and the agent's memory is limited.
 const MAX_LRU_ENTRIES: u32 = 131_072;
 
+/// The large maps that only serve to follow calls. None has counters that must survive a restart.
+const OF_CALLS: [&str; 17] = [
+    "BEHIND",
+    "CONNECTING",
+    "CONNECTS",
+    "CONNECT_SETS",
+    "ERRORS",
+    "EXCHANGES",
+    "EXCHANGE_SETS",
+    "FLOWS",
+    "FLOW_SETS",
+    "GIVEN_UP",
+    "PEER_SUMS",
+    "PEER_SUM_SETS",
+    "REACHED",
+    "TALKING",
+    "TRANSLATIONS",
+    "TRIES",
+    "TURNS",
+];
+
 /// All of [`MAPS`], by name. The object also has maps that belong to one build: sections of globals, and aya-log's.
 pub fn declared() -> Result<BTreeMap<String, Map>> {
     let object = Object::parse(OBJECT).context("cannot read the eBPF object")?;
@@ -36,6 +57,16 @@ pub fn declared() -> Result<BTreeMap<String, Map>> {
         map.set_max_entries(entries);
     }
     Ok(maps)
+}
+
+/// Gives the maps in [`OF_CALLS`] the least size. The object cannot be loaded without them.
+pub fn shrink_maps_of_calls(maps: &mut BTreeMap<String, Map>) {
+    for (_, map) in maps
+        .iter_mut()
+        .filter(|(name, _)| OF_CALLS.contains(&name.as_str()))
+    {
+        map.set_max_entries(1);
+    }
 }
 
 fn lru_entries(declared: u32, cpus: u32) -> u32 {
@@ -65,6 +96,7 @@ mod tests {
     fn every_map_of_the_list_is_in_the_object() {
         let maps = declared().unwrap();
         assert_eq!(maps.len(), MAPS.len(), "{:?}", maps.keys());
+        assert!(OF_CALLS.iter().all(|name| maps.contains_key(*name)));
     }
 
     #[test]

@@ -124,6 +124,7 @@ fn try_all(btf: &Btf, node: Option<Node>, entries: &mut [Option<u32>; 2]) -> Vec
         silent_ports: DEFAULT_SILENT_PORTS.to_vec(),
         silent_after: Duration::from_secs(10),
         reads_headers: true,
+        follows_calls: true,
     };
     let reasons = Reasons::resolve(btf);
     let functions = load::functions();

@@ -221,7 +221,7 @@ impl Collector {
     fn watch_interval(&self) -> Duration {
         // On a shared kernel, the programs may not count a pod until they know its network namespace.
         let must_hurry = (self.report.agent.shared_kernel).is_some_and(|node| node.has_pods);
-        if self.rest.has_begun() && !must_hurry {
+        if !self.rest.do_pods_change() && !must_hurry {
             AGE_INTERVAL
         } else {
             WATCH_INTERVAL
@@ -242,7 +242,7 @@ impl Collector {
         let change = lock(&self.resolver).has_changed();
         let is_due = change || lock(&self.resolver).is_search_due();
         if is_due || lock(&self.resolver).must_be_asked() {
-            self.rest.disturb();
+            self.rest.note_change_of_pods();
         }
         if change && !self.pods_change {
             // The counts up to now belong to the pods from before the change.
@@ -281,7 +281,9 @@ impl Collector {
         self.follow_others();
         self.probes.age_lookups();
         self.probes.end_stale_refusals();
-        if (self.connections_aged).is_none_or(|at| at.elapsed() >= COLLECT_INTERVAL) {
+        if self.probes.programs.is_attached(Hook::Tcp)
+            && (self.connections_aged).is_none_or(|at| at.elapsed() >= COLLECT_INTERVAL)
+        {
             self.connections_aged = Some(self.aged);
             self.probes.age_connections();
             lock(&self.flows).step();
@@ -311,27 +313,47 @@ impl Collector {
         }
     }
 
-    /// While the collector rests: reads the node's totals and tables, and publishes a report with the pods' earlier figures.
+    /// While the collector rests: moves the windows of the node and its failing pods, and publishes a report with the earlier figures.
     /// False if a full reading is needed instead.
     fn check_totals(&mut self) -> bool {
         // Each step of the history needs a full reading.
         let step = |at: Instant| at.duration_since(self.epoch).as_secs() / history::STEP;
-        if !self.rest.has_begun() || step(self.report.at) != step(Instant::now()) {
+        if self.hub.has_news()
+            || lock(&self.resolver).must_be_asked()
+            || !Rest::is_possible(&self.report)
+            || step(self.report.at) != step(Instant::now())
+        {
             return false;
         }
         self.checked = self.aged;
         self.read_node();
         let second = self.epoch.elapsed().as_secs();
-        let totals = self
-            .read_tables(second)
-            .and_then(|()| self.probes.maps.totals());
         // After an error, the full reading reports it.
-        let is_calm =
-            totals.is_ok_and(|totals| self.rest.note(&totals, &self.report, self.hub.published()));
+        let is_calm = self.follow_failing(second).unwrap_or(false);
         if is_calm {
             self.send();
         }
         is_calm
+    }
+
+    /// True if all new failures are of the kinds and the pods that the last full reading had.
+    fn follow_failing(&mut self, second: u64) -> Result<bool> {
+        self.read_tables(second)?;
+        let maps = &self.probes.maps;
+        let pods = self
+            .aggregate
+            .read_failing(|key| maps.lookups_of(key), |key| maps.connections_of(key))?;
+        let totals = maps.totals()?;
+        let mut resolver = lock(&self.resolver);
+        // Some sources do not report a new pod, or that it has got its address.
+        let is_pending = self.report.figures.pending.iter().any(|n| *n > 0);
+        resolver.refresh(if is_pending {
+            Ask::Unknown
+        } else {
+            Ask::Regularly
+        });
+        Ok(self.rest.note(&totals, resolver.decisions())
+            && self.aggregate.note_failing(&pods, &totals, second))
     }
 
     /// Reads how full the tables are, and takes the latest report on DNS names. An error does not stop the reading.
@@ -363,8 +385,6 @@ impl Collector {
         match self.read() {
             Ok(()) => {
                 self.report.read_at = self.aggregate.reading().at;
-                self.rest
-                    .note(self.aggregate.reading(), &self.report, self.hub.published());
                 // Before the report is published: a count that was shown must not go to another pod after a restart.
                 self.remember(memory::STALE);
             }
@@ -435,6 +455,8 @@ impl Collector {
             self.aggregate.update_again(&resolver, now, second);
         }
         self.hub.set_replaced(resolver.replaced_uids());
+        self.rest
+            .note(self.aggregate.reading(), resolver.decisions());
         if self
             .retired
             .is_none_or(|at| at.elapsed() >= RETIRE_INTERVAL)

@@ -62,9 +62,9 @@ fn may_fall_back(connection: &Connection) -> bool {
 }
 
 impl<T> FollowUps<T> {
-    /// True if nothing waits.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// When the first failure is due. `None` if nothing waits.
+    pub fn next_due(&self) -> Option<Instant> {
+        self.0.front().map(|(since, ..)| *since + HOLD)
     }
 
     /// Holds a failure back. Returns the oldest one if there are too many.

@@ -11,7 +11,8 @@
 //!    `pods/kubernetes`).
 //! 4. The latest report (`engine/reports.rs`), the latest facts (`engine/node_facts.rs`), the events that are held
 //!    (`export/events.rs`), the clues to failed lookups (`engine/clues.rs`), the handles of the workers, the latest
-//!    assessment and the pods that have series (`engine.rs`), the finished traces (`engine/traces.rs`), the history of findings
+//!    assessment and the pods that have series (`engine.rs`), the finished traces (`engine/traces.rs`), the questions that wait for facts
+//!    (`engine/node_facts/questions.rs`), the history of findings
 //!    (`history/journal.rs`) and the list of HTTP connections (`agent/serve.rs`). Each is held for a moment, and none
 //!    together with another of these.
 //! 5. The programs that are still to be verified (`bpf/load/verify.rs`), at the start only. Held while a thread takes the

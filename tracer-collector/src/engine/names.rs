@@ -57,9 +57,9 @@ use crate::{
     settings::{NamePattern, Settings},
 };
 
-/// How often the results of searches are decided and the report is updated.
+/// How often the results of searches are decided. After a new kind of failure, the report is updated as often.
 const STEP: Duration = Duration::from_millis(250);
-/// Replaces [`STEP`] while no search is in progress.
+/// Replaces [`STEP`] while no search is in progress, and for the report while there is no such news.
 const IDLE_STEP: Duration = Duration::from_secs(1);
 /// Shortest pause between two readings of the ring.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -151,7 +151,7 @@ impl Worker {
     fn run(mut self) {
         let mut stepped = Instant::now();
         let mut is_behind = false;
-        let mut pause_end = stepped;
+        let (mut pause_end, mut reported) = (stepped, stepped);
         while self.parts.reports.has_changed().is_ok() {
             let step = if self.searches.is_empty() {
                 IDLE_STEP
@@ -181,6 +181,10 @@ impl Worker {
             if stepped.elapsed() >= step {
                 stepped = Instant::now();
                 self.step(read_until_ns);
+                if stepped + STEP / 2 >= reported + IDLE_STEP || self.parts.hub.has_news() {
+                    reported = stepped;
+                    self.report();
+                }
             }
             self.count();
             let worked = thread_time().saturating_sub(began);
@@ -342,6 +346,10 @@ impl Worker {
         }
         self.searches.expire(read_until_ns);
         self.count();
+    }
+
+    fn report(&mut self) {
+        let now_ns = now_ns();
         let report = self.parts.reports.borrow().clone();
         let directory = self.parts.directory.as_deref();
         self.clients.hand_over(now_ns, |owner, client| {

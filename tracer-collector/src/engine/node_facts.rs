@@ -22,6 +22,7 @@ pub(super) mod next_hops;
 mod outside;
 mod paths;
 mod port_range;
+mod questions;
 mod ranges;
 mod routeless;
 mod routes;
@@ -36,6 +37,7 @@ mod waits;
 
 use std::{
     collections::VecDeque,
+    rc::Rc,
     sync::{Arc, Mutex},
     thread,
     time::{Duration, Instant},
@@ -44,6 +46,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
 use tracer_model::{
+    change::last_of_network,
     facts::{DuplicateAddress, LastConnect, Look, NetworkLoss, NetworkProcess, NodeFacts},
     owner::Owner,
 };
@@ -66,9 +69,10 @@ use self::{
     transfers::Transfers,
     tunnels::TunnelCounters,
 };
-pub use self::{look::Looker, transfers::nodes_with_unfinished_transfers};
+pub use self::{look::Looker, questions::Questions, transfers::nodes_with_unfinished_transfers};
 use super::{flows::Flows, locks::lock};
 use crate::{
+    aggregate::Figures,
     bpf::maps::Hints,
     export::{events::Hub, report::NodeReport},
     host::{
@@ -83,6 +87,8 @@ use crate::{
 
 /// How long the thread receives changes before it checks for failures.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How often the suspects are listed again while the same faults last.
+const SAME_SUSPECTS: Duration = Duration::from_secs(5);
 
 /// What the thread works with.
 pub struct Watcher {
@@ -98,6 +104,8 @@ pub struct Watcher {
     pub hints: Arc<Hints>,
     /// The flows, for their losses and round-trip times.
     pub flows: Arc<Mutex<Flows>>,
+    /// Those who wait for facts.
+    pub questions: Arc<Questions>,
     /// Where the facts go.
     pub facts: watch::Sender<Arc<NodeFacts>>,
     /// True if named network namespaces stand for the pods.
@@ -127,11 +135,20 @@ impl Watcher {
         let mut invalid = Invalid::default();
         let mut bursts = Bursts::default();
         let mut shortages = shortages::Shortages::default();
+        let (mut suspects, mut listed) = (Rc::<Suspects>::default(), (Instant::now(), 0));
         while self.reports.has_changed().is_ok() {
-            changes.listen(PAUSE);
+            changes.listen(PAUSE, self.questions.bell());
+            let waiting = self.questions.take();
             let report = self.reports.borrow().clone();
             let (now, window) = (Instant::now(), report.agent.window);
-            let suspects = Suspects::of(&report, &self.hub);
+            let kinds = failing_kinds(&report);
+            if self.hub.has_news()
+                || !waiting.is_empty()
+                || kinds != listed.1
+                || now >= listed.0 + SAME_SUSPECTS
+            {
+                (suspects, listed) = (Suspects::of(&report, &self.hub).into(), (now, kinds));
+            }
             let counters = report.conntrack.and_then(|table| table.counters);
             invalid.note(counters.map(|conntrack| conntrack.invalid), now, window);
             let invalid_packets = suspects
@@ -142,10 +159,10 @@ impl Watcher {
             bursts.survey(report.figures.owners.keys(), &self.resolver, now);
             paths.note_retries(&suspects.retried);
             data_path.note_reasons(suspects.cilium_reasons);
-            if fails(&report) || !suspects.is_empty() {
-                failing
-                    .get_or_insert_default()
-                    .look(&self, &report, suspects, &mut bursts, now);
+            if kinds > 0 || !suspects.is_empty() {
+                let failing = failing.get_or_insert_default();
+                failing.is_wanted |= !waiting.is_empty();
+                failing.look(&self, &report, &suspects, &mut bursts, now);
             } else {
                 failing = None;
             }
@@ -188,6 +205,12 @@ impl Watcher {
                 ..(failing.as_ref()).map_or_else(NodeFacts::default, |state| state.facts(window))
             };
             changes.add_to(&mut facts, window, failing.is_some());
+            if let Some(failing) = &mut failing {
+                failing.is_wanted |=
+                    last_of_network(&facts.changes) > last_of_network(&self.facts.borrow().changes);
+            }
+            let is_old = |of: &Failing| of.schedule.is_due(now, false, true);
+            self.questions.set_old(failing.as_ref().is_some_and(is_old));
             self.facts.send_if_modified(|current| {
                 let is_new = **current != facts;
                 if is_new {
@@ -227,22 +250,24 @@ impl Watcher {
     }
 }
 
-/// True if a counter has failures in the window.
-fn fails(report: &NodeReport) -> bool {
-    let mut all = report
+/// How many counters of the node and its pods have failures in the window.
+fn failing_kinds(report: &NodeReport) -> usize {
+    let all = report
         .figures
         .owners
         .values()
         .chain([&report.figures.total]);
-    all.any(|figures| figures.episodes.iter().any(|e| e.recent.failed > 0))
+    all.map(Figures::failing_kinds).sum()
 }
 
 /// The facts that were read since the failures began.
 #[derive(Default)]
 struct Failing {
     schedule: Schedule,
+    /// True if a question waits, or the network has changed since the last reading.
+    is_wanted: bool,
     /// The suspects of the last reading.
-    suspects: Suspects,
+    suspects: Rc<Suspects>,
     /// The readings of the window, and the last one before it.
     losses: VecDeque<(Instant, Counters)>,
     duplicates: Vec<DuplicateAddress>,
@@ -262,7 +287,7 @@ impl Failing {
         &mut self,
         watcher: &Watcher,
         report: &NodeReport,
-        suspects: Suspects,
+        suspects: &Rc<Suspects>,
         bursts: &mut Bursts,
         now: Instant,
     ) {
@@ -279,8 +304,9 @@ impl Failing {
             .filter_map(|(to, _)| last_connect(*to))
             .collect();
         let has_new = suspects.has_new(&self.suspects);
-        if self.schedule.is_due(now, has_new) {
-            self.suspects = suspects;
+        if self.schedule.is_due(now, has_new, self.is_wanted) {
+            self.is_wanted = false;
+            self.suspects = suspects.clone();
             let began = thread_time();
             self.read(watcher, report, bursts, now);
             self.schedule

@@ -83,17 +83,22 @@ pub fn run(
 ) -> Result<impl Future<Output = ()>> {
     let mut ring = sys::async_ring(ring).context("cannot wait for the eBPF ring")?;
     Ok(async move {
-        let mut retry = tokio::time::interval(RETRY);
-        retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut retried = Instant::now();
         loop {
+            let due = (!reader.waiting.is_empty())
+                .then_some(retried)
+                .or(reader.follow_ups.next_due());
+            let retry =
+                tokio::time::sleep_until(due.unwrap_or(retried).max(retried + RETRY).into());
             tokio::select! {
                 () = stop.cancelled() => break,
-                _ = retry.tick(), if !reader.waiting.is_empty() || !reader.follow_ups.is_empty() => {
+                () = retry, if due.is_some() => {
                     // A failure's follow-up may be in the ring already.
                     let now = Instant::now();
                     let is_empty = drain(ring.get_mut(), &mut reader, &undecodable);
                     reader.release(Some(if is_empty { now } else { moment(reader.read_until_ns) }));
                     reader.retry();
+                    retried = Instant::now();
                 }
                 ready = ring.readable_mut() => {
                     let Ok(mut ready) = ready else { break };

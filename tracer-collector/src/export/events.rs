@@ -10,6 +10,8 @@ use std::{
 use tokio::sync::watch;
 use tracer_model::{event::Event, owner::Owner};
 
+use super::news::News;
+
 /// Events held for `--since`, and for slow readers.
 const HELD: usize = 10_000;
 /// Protocol errors that are held, in addition to [`HELD`].
@@ -20,6 +22,8 @@ const HELD_DISPLACED: usize = 1_000;
 const QUIET_POD: usize = HELD / 20;
 /// A verdict needs no older event.
 const NEEDED_FOR: Duration = Duration::from_mins(3);
+/// How long a new kind of failure is news. Most rules need a few failures, so the first ones may not be enough.
+pub const NEWS: Duration = Duration::from_secs(5);
 /// The places of the queues in [`Held::queues`].
 const DISPLACED: usize = 0;
 const FAILURES: usize = 1;
@@ -40,6 +44,7 @@ struct Held {
     queues: [Queue; 3],
     /// How many events each pod has in the queue [`FAILURES`].
     counts: foldhash::HashMap<Arc<Owner>, usize>,
+    kinds: News,
     /// True if a reader has found nothing new, and may be waiting.
     is_awaited: bool,
     /// The uids of pods that were replaced under the same name.
@@ -48,6 +53,7 @@ struct Held {
 
 impl Held {
     fn push_failure(&mut self, at: Instant, event: Event) {
+        self.kinds.note(&event, Instant::now());
         *self.counts.entry(event.pod.clone()).or_default() += 1;
         let Some((then, oldest)) = self.queues[FAILURES].push(at, event) else {
             return;
@@ -104,6 +110,7 @@ impl Default for Hub {
             held: Mutex::new(Held {
                 queues: [HELD_DISPLACED, HELD, HELD_ERRORS].map(Queue::new),
                 counts: foldhash::HashMap::default(),
+                kinds: News::default(),
                 is_awaited: false,
                 replaced: BTreeSet::new(),
             }),
@@ -134,6 +141,16 @@ impl Hub {
     /// How many events it has published, without protocol errors.
     pub fn published(&self) -> u64 {
         self.held().queues[FAILURES].next()
+    }
+
+    /// When it last published a failure that does not repeat a recent one.
+    pub fn last_news(&self) -> Option<Instant> {
+        self.held().kinds.latest
+    }
+
+    /// True in the first seconds after such a failure. The first verdicts about it need current counts and facts.
+    pub fn has_news(&self) -> bool {
+        self.last_news().is_some_and(|at| at.elapsed() < NEWS)
     }
 
     /// Sets [`Event::pod_replaced`] in the held and the future events of the pods with these uids.

@@ -6,6 +6,7 @@ pub mod exposition;
 pub mod findings;
 pub mod metrics;
 pub mod negotiate;
+mod news;
 pub mod pauses;
 pub mod report;
 pub mod time_of_day;

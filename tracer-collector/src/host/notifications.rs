@@ -1,6 +1,6 @@
 //! Sockets on which the kernel reports changes. They cost nothing while there are none.
 
-use std::{io, time::Duration};
+use std::{io, os::fd::BorrowedFd, time::Duration};
 
 use netlink_sys::{Socket, protocols::NETLINK_ROUTE};
 use rustix::{
@@ -77,11 +77,14 @@ impl Notifications {
     }
 }
 
-/// Waits until one of these has a message. False if none came in time.
-pub fn wait<'a>(all: impl Iterator<Item = &'a Notifications>, timeout: Duration) -> bool {
-    let mut sockets: Vec<PollFd> = all
-        .map(|socket| PollFd::new(&socket.0, PollFlags::IN))
-        .collect();
+/// Waits until one of these has a message. False if none came in time, or if `interrupt` is readable.
+pub fn wait<'a>(
+    all: impl Iterator<Item = &'a Notifications>,
+    interrupt: BorrowedFd<'a>,
+    timeout: Duration,
+) -> bool {
+    let mut sockets = vec![PollFd::from_borrowed_fd(interrupt, PollFlags::IN)];
+    sockets.extend(all.map(|socket| PollFd::new(&socket.0, PollFlags::IN)));
     let timeout = Timespec::try_from(timeout).unwrap_or_default();
-    poll(&mut sockets, Some(&timeout)) != Ok(0)
+    poll(&mut sockets, Some(&timeout)) != Ok(0) && sockets[0].revents().is_empty()
 }

@@ -6,7 +6,7 @@ mod values;
 use std::{fmt, time::Duration};
 
 pub use name_pattern::NamePattern;
-pub use values::{CriEndpoint, DropReasons, PodSeries, Pods, socket_path};
+pub use values::{Collect, CriEndpoint, DropReasons, PodSeries, Pods, socket_path};
 
 /// TCP ports watched for unanswered requests: those of the API server and etcd.
 pub const DEFAULT_SILENT_PORTS: [u16; 2] = [6443, 2379];
@@ -16,6 +16,8 @@ pub const DEFAULT_SILENT_PORTS: [u16; 2] = [6443, 2379];
 pub struct Settings {
     /// The node's name.
     pub node: String,
+    /// What is watched.
+    pub collect: Collect,
     /// Source of pod names.
     pub pods: Pods,
     /// Socket of the container runtime; `None` tries the usual ones.
@@ -59,6 +61,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             node: String::new(),
+            collect: Collect::default(),
             pods: Pods::default(),
             cri_endpoint: None,
             shared_kernel: None,

@@ -87,6 +87,17 @@ impl FromStr for Pods {
     }
 }
 
+/// What the agent watches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Collect {
+    /// Also TCP connections, their requests, and datagrams
+    #[default]
+    All,
+    /// Only neighbour tables, DNS lookups and their dropped packets
+    Basic,
+}
+
 /// Which pods have Prometheus series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -112,6 +112,13 @@ fn try_count(ctx: &RawTracePointContext) -> Option<()> {
     log!("packet dropped: reason {}", reason);
     let mut packet = Packet::default();
     drops_packet(skb, &mut packet);
+    // Without the calls, nothing would show that a drop was harmless.
+    if FOLLOWS_CALLS.load() == 0
+        && meaning.cause != Cause::NeighbourTableFull as u8
+        && packet.is_of_other_call()
+    {
+        return None;
+    }
     // The kernel removes a datagram's conntrack entry before it finds that there is no socket, so the ports must show a
     // reply.
     if meaning.cause == Cause::PortUnreachable as u8
@@ -179,6 +186,19 @@ pub struct Packet {
     is_established: u8,
     /// Not 0: it opens a TCP connection.
     is_request: u8,
+}
+
+impl Packet {
+    /// True for TCP and UDP, except for DNS. A later fragment has no ports, and may be of an answer.
+    #[inline(always)]
+    fn is_of_other_call(&self) -> bool {
+        let is_dns = crate::packet::is_dns_port;
+        matches!(self.protocol, IPPROTO_TCP | IPPROTO_UDP)
+            && self.destination_port != 0
+            && !(is_dns(self.source_port)
+                || is_dns(self.destination_port)
+                || self.client_port != 0 && is_dns(self.asked_port))
+    }
 }
 
 /// True for the packet that the kernel makes up for `ip route get`, and for a trace's own questions. No device has received it,

@@ -51,7 +51,7 @@ use super::{
 use crate::{
     client::{CALLS, LOOK, PAST_EVENTS, TRACE},
     config::Api,
-    history::{History, Observations},
+    history::{Asker, Observations},
 };
 
 /// Answers that are made at the same time. Other requests wait in their order, so that an answer is made once for two requests,
@@ -197,7 +197,7 @@ pub async fn serve_metrics(listener: Listener, engine: Arc<Engine>) {
 pub async fn serve_api(
     listener: Listener,
     engine: Arc<Engine>,
-    history: Arc<History>,
+    history: Asker,
     observations: Arc<Observations>,
 ) {
     let stop = engine.stopping();
@@ -249,11 +249,7 @@ fn metrics_router(engine: Arc<Engine>) -> Router {
 
 /// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/observations`, `/api/v1/report`, `/api/v1/watch`,
 /// `/api/v1/trace`, `/api/v1/look`, `/api/v1/calls`.
-fn api_router(
-    engine: Arc<Engine>,
-    history: Arc<History>,
-    observations: Arc<Observations>,
-) -> Router {
+fn api_router(engine: Arc<Engine>, history: Asker, observations: Arc<Observations>) -> Router {
     // One report at a time, because each copies the events.
     let reports = Service::new(engine.clone(), 1);
     Router::new()
@@ -461,7 +457,7 @@ struct FindingsQuery {
 
 async fn findings(
     State(service): State<Service>,
-    Extension(history): Extension<Arc<History>>,
+    Extension(history): Extension<Asker>,
     Query(query): Query<FindingsQuery>,
 ) -> Response {
     let since = match read_since(query.since.as_deref()) {
@@ -475,7 +471,7 @@ async fn findings(
     }
     let made = service.make(move |_| {
         Ok(serde_json::to_vec(
-            &history.answer(since, query.pod.as_deref()),
+            &history.current().answer(since, query.pod.as_deref()),
         )?)
     });
     match made.await {

@@ -16,9 +16,9 @@ use tracer_model::{
 };
 
 use super::{
-    AgentAddr, Api, At, CallsArgs, Color, CriEndpoint, DnsTimeout, DropReasons, File, Interval,
-    LogFormat, LogLevel, NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, Range, Secret,
-    SharedKernel, SilentAfter, Sort, StateDir, Timeout, WhyOutput, Window, help,
+    AgentAddr, Api, At, CallsArgs, Collect, Color, CriEndpoint, DnsTimeout, DropReasons, File,
+    Interval, LogFormat, LogLevel, NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, Range,
+    Secret, SharedKernel, SilentAfter, Sort, StateDir, Timeout, WhyOutput, Window, help,
 };
 
 /// Finds network failures inside the kernel of a Kubernetes node: which pod, which node, why.
@@ -199,6 +199,9 @@ pub struct TraceArgs {
     /// Time after which a request to a --silent-port counts as unanswered, 1s to 1h [default: 10s]
     #[arg(long, value_name = "DURATION", env = "TRACER_SILENT_AFTER")]
     pub silent_after: Option<SilentAfter>,
+    /// What the agent watches; basic needs less CPU and memory [default: all]
+    #[arg(long, value_name = "WHAT", env = "TRACER_COLLECT")]
+    pub collect: Option<Collect>,
     /// Read the headers of HTTP, TLS and database protocols, to find error answers and failed handshakes [default: on]
     #[arg(long, value_name = "MODE", env = "TRACER_PROTOCOL_HEADERS")]
     pub protocol_headers: Option<ProtocolHeaders>,

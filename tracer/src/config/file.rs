@@ -16,9 +16,9 @@ use tracer_model::{
 };
 
 use super::{
-    AgentAddr, Api, At, Color, CriEndpoint, DnsTimeout, DropReasons, Interval, LogFormat, LogLevel,
-    NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, Range, Secret, SharedKernel,
-    SilentAfter, Sort, StateDir, Timeout, UsageError, Window,
+    AgentAddr, Api, At, Collect, Color, CriEndpoint, DnsTimeout, DropReasons, Interval, LogFormat,
+    LogLevel, NodeName, OutputFormat, PodSeries, Pods, ProtocolHeaders, Range, Secret,
+    SharedKernel, SilentAfter, Sort, StateDir, Timeout, UsageError, Window,
 };
 
 /// The expected value of a port setting, for error messages.
@@ -71,6 +71,7 @@ pub struct File {
     #[serde(default)]
     pub(super) detach_all: Option<bool>,
     pub(super) kubernetes_events: Option<bool>,
+    pub(super) collect: Option<Collect>,
     pub(super) pod_series: Option<PodSeries>,
     pub(super) history_file: Option<PathBuf>,
     pub(super) log_events: Option<bool>,

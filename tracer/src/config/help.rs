@@ -50,9 +50,8 @@ pub fn group(flag: Arg) -> Arg {
         "state-dir" | "detach-all" | "history-file" => "State",
         "node" | "pods" | "cri-endpoint" | "shared-kernel" | "max-pods" => "Node and pods",
         "dns-port" | "dns-timeout" | "dns-slow" | "ignore-name" | "redact-names" => "DNS",
-        "silent-port" | "silent-after" | "protocol-headers" | "drop-reasons" | "tracing" => {
-            "TCP and dropped packets"
-        }
+        "collect" | "silent-port" | "silent-after" | "protocol-headers" | "drop-reasons"
+        | "tracing" => "TCP and dropped packets",
         _ => return flag,
     };
     flag.help_heading(heading)

@@ -31,7 +31,7 @@ pub(crate) use prometheus::read_token;
 pub use prometheus::{Access, ClusterConfig, Range, Secret, Timeout};
 pub use record::RecordConfig;
 pub use tracer_collector::settings::{
-    CriEndpoint, DropReasons, NamePattern, PodSeries, Pods, Settings, UsageError,
+    Collect, CriEndpoint, DropReasons, NamePattern, PodSeries, Pods, Settings, UsageError,
 };
 pub use values::{
     Api, Color, DEFAULT_SOCKET, DnsTimeout, Interval, LogFormat, LogLevel, NodeName, OutputFormat,
@@ -131,6 +131,7 @@ fn collector(args: &TraceArgs, file: &File) -> Result<Settings, UsageError> {
             [&args.silent_port, &file.silent_port],
             &default.silent_ports,
         )?,
+        collect: args.collect.or(file.collect).unwrap_or_default(),
         reads_headers: args.protocol_headers.or(file.protocol_headers)
             != Some(ProtocolHeaders::Off),
         silent_after: (args.silent_after.or(file.silent_after))

@@ -283,9 +283,15 @@ impl ActiveFinding {
 
     /// True if these failures had a better explanation until they ended: a destination that answers again is no dead
     /// endpoint, but its last failures are in the window for some time.
-    pub fn has_explained(&self, now: Moment, clock: &Clock, of: &Observed) -> bool {
+    pub fn has_explained(
+        &self,
+        now: Moment,
+        lately: Duration,
+        clock: &Clock,
+        of: &Observed,
+    ) -> bool {
         let last = of.last.and_then(|last| clock.moment(now, last));
-        last.is_some_and(|last| last.since(self.read.unwrap_or(self.failed)) <= JUST_NOW)
+        last.is_some_and(|last| last.since(self.read.unwrap_or(self.failed)) <= lately)
             && overlap::explains(&self.as_previous(), of)
     }
 
@@ -305,10 +311,10 @@ impl ActiveFinding {
     }
 
     /// True if the rule found it until a moment ago.
-    pub fn has_just_gone(&self, now: Moment) -> bool {
+    pub fn has_just_gone(&self, now: Moment, lately: Duration) -> bool {
         self.seen != now
             && self.seen.boot == now.boot
-            && now.since(self.seen) <= JUST_NOW
+            && now.since(self.seen) <= lately
             && self.subject != OTHER
     }
 

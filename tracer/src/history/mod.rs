@@ -29,6 +29,7 @@ mod observations;
 mod observed;
 mod observer;
 mod overlap;
+mod pace;
 mod record;
 mod replay;
 mod saved;
@@ -43,5 +44,9 @@ mod watcher;
 mod witnesses;
 
 pub use self::{
-    journal::History, observations::Observations, replay::replay, store::Store, watcher::Watcher,
+    journal::History,
+    observations::Observations,
+    replay::replay,
+    store::Store,
+    watcher::{Asker, Watcher},
 };

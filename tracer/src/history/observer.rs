@@ -13,7 +13,7 @@ use tracer_diagnosis::{
     symptoms::Symptom,
     thresholds::{CLIENTS_STOPPED, ratio},
     verdict::{MOST_FINDINGS, finding::hop_name},
-    words::parse_time,
+    words::{parse_time, seconds_between},
 };
 use tracer_model::{
     event::{FailureKind, ServiceState},
@@ -43,6 +43,8 @@ const STRAGGLERS: f64 = 15.0;
 pub struct Observer {
     /// The dead endpoints of the last looks.
     dead: Vec<Observed>,
+    /// The time of the last look.
+    looked: Option<SystemTime>,
     /// The uids of the failing pods.
     pub uids: Uids,
     /// The counters of missing names.
@@ -77,10 +79,10 @@ impl Observer {
     /// So it is reported once more if connects have failed since its count was last read.
     fn add_revived(&mut self, evidence: &Evidence, observed: &mut Vec<Observed>) {
         let mut gone = std::mem::take(&mut self.dead);
+        let now = evidence.counters.now;
+        let looked = self.looked.replace(now).unwrap_or(now);
         gone.retain(|dead| {
-            let is_recent = dead
-                .read
-                .is_some_and(|at| evidence.counters.age(at) <= STRAGGLERS);
+            let is_recent = (dead.read).is_some_and(|at| seconds_between(at, looked) <= STRAGGLERS);
             is_recent && !observed.iter().any(|of| of.destination == dead.destination)
         });
         let now = observed

@@ -15,7 +15,7 @@ use super::{
     clock::{Clock, Moment},
     ledger::Ledger,
     observed::{Excused, Observed},
-    overlap,
+    overlap, pace,
     record::Record,
 };
 
@@ -38,6 +38,8 @@ pub struct Tracker {
     began: Option<Moment>,
     /// When it looked last.
     looked: Option<Moment>,
+    /// [`JUST_NOW`], and more if the last look is long ago.
+    lately: Duration,
     /// By pod, or by rule for findings about several pods.
     quotas: HashMap<String, Quota>,
     ledger: Ledger,
@@ -176,12 +178,17 @@ impl Tracker {
         observed: Vec<Observed>,
         excused: &Excused,
     ) -> Vec<Record> {
-        self.looked = Some(now);
+        let pause = self
+            .looked
+            .replace(now)
+            .map(|last| now.since(last))
+            .unwrap_or_default();
+        self.lately = JUST_NOW + pause.min(pace::LONGEST).saturating_sub(pace::INTERVAL);
         let mut new = Vec::new();
         for of in observed {
             let mut open = self.open.iter_mut();
             match open.find(|open| open.seen != now && open.is_same(&of) && open.may_include(&of)) {
-                Some(open) if open.has_explained(now, clock, &of) => new.push(of),
+                Some(open) if open.has_explained(now, self.lately, clock, &of) => new.push(of),
                 Some(open) if open.rule == of.rule => {
                     open.subject.clone_from(&of.subject);
                     open.see(now, clock, of);
@@ -232,7 +239,7 @@ impl Tracker {
             self.open.iter_mut().partition(|open| open.seen == now);
         for open in gone {
             // What is really over has not failed for the whole window.
-            if open.has_just_gone(now) && now.since(open.failed) <= JUST_NOW {
+            if open.has_just_gone(now, self.lately) && now.since(open.failed) <= self.lately {
                 let absorbs = |now: &Observed| {
                     overlap::absorbs(now, &open.as_previous()) && open.may_include(now)
                 };
@@ -249,7 +256,7 @@ impl Tracker {
         if let Some(open) = self
             .open
             .iter_mut()
-            .find(|open| open.has_explained(now, clock, &of) && open.may_include(&of))
+            .find(|open| open.has_explained(now, self.lately, clock, &of) && open.may_include(&of))
         {
             open.seen = now;
             open.take_batches(now, clock, &mut of);
@@ -261,8 +268,8 @@ impl Tracker {
         let first = of.first.and_then(|first| clock.moment(now, first));
         let first = first.unwrap_or(now);
         let earlier = self.open.iter_mut().filter(|open| {
-            open.has_just_gone(now)
-                && first.since(open.failed) <= JUST_NOW
+            open.has_just_gone(now, self.lately)
+                && first.since(open.failed) <= self.lately
                 && open.may_include(&of)
                 && overlap::goes_on_as(&open.as_previous(), &of)
         });

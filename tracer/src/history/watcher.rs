@@ -16,12 +16,7 @@ use tracer_collector::{
     export::{assessment::Assessment, report::NodeReport},
     sys,
 };
-use tracer_diagnosis::{
-    evidence::Evidence,
-    judge::explain,
-    query::tracing::lasting_targets,
-    thresholds::{CONNTRACK_NEARLY_FULL, ratio},
-};
+use tracer_diagnosis::{evidence::Evidence, judge::explain, query::tracing::lasting_targets};
 use tracer_model::facts::NameFacts;
 
 use super::{
@@ -31,14 +26,13 @@ use super::{
     observations::Observations,
     observed::Excused,
     observer::{self, Observer},
+    pace::{self, Pace},
     schedule::{Failing, Schedule},
     store::{Store, Unsaved},
 };
 
 /// How often the thread looks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How often it judges the node while nothing fails, or the same calls keep failing.
-const CALM_INTERVAL: Duration = Duration::from_secs(3);
 /// After a look, this many times as long as it took passes until the next. So the thread takes at most 1 % of one CPU, unless
 /// a look takes more than 50 ms.
 const PAUSE_FACTOR: u32 = 100;
@@ -53,8 +47,32 @@ const MANY_EVENTS: usize = 2_000;
 /// The running thread.
 pub struct Watcher {
     history: Arc<History>,
-    stop: Sender<()>,
+    requests: Sender<Request>,
     thread: JoinHandle<()>,
+}
+
+enum Request {
+    /// Somebody waits for current findings, until the sender is dropped.
+    Look(Sender<()>),
+    Stop,
+}
+
+/// Reads the history for a question.
+#[derive(Clone)]
+pub struct Asker {
+    history: Arc<History>,
+    requests: Sender<Request>,
+}
+
+impl Asker {
+    /// The history after a recent look. Blocks for that look.
+    pub fn current(&self) -> &History {
+        let (done, wait) = channel();
+        // Without the thread the request is dropped, and `done` with it.
+        let _ = self.requests.send(Request::Look(done));
+        let _ = wait.recv_timeout(pace::INTERVAL);
+        &self.history
+    }
 }
 
 impl Watcher {
@@ -71,14 +89,14 @@ impl Watcher {
         let history = Arc::new(History::new(engine.node(), earlier));
         engine.show_onsets(history.onsets());
         let watched = Arc::clone(&history);
-        let (stop, stopped) = channel();
+        let (requests, received) = channel();
         let thread = thread::Builder::new()
             .name("tracer-history".to_owned())
-            .spawn(move || watch(&engine, (&watched, &observations), store, &stopped))
+            .spawn(move || watch(&engine, (&watched, &observations), store, &received))
             .context("cannot start a thread")?;
         Ok(Self {
             history,
-            stop,
+            requests,
             thread,
         })
     }
@@ -88,9 +106,18 @@ impl Watcher {
         Arc::clone(&self.history)
     }
 
+    /// For the API.
+    pub fn asker(&self) -> Asker {
+        Asker {
+            history: self.history(),
+            requests: self.requests.clone(),
+        }
+    }
+
     /// Ends the thread after a last look.
     pub fn stop(self) {
-        drop(self.stop);
+        // It fails only if the thread has ended.
+        let _ = self.requests.send(Request::Stop);
         if self.thread.join().is_err() {
             tracing::error!("the history's thread ended badly");
         }
@@ -101,31 +128,52 @@ fn watch(
     engine: &Engine,
     (history, observations): (&History, &Observations),
     mut store: Store,
-    stopped: &Receiver<()>,
+    requests: &Receiver<Request>,
 ) {
     let window = engine.report().agent.window;
     let mut failures = Failures::new(engine.follow(Some(window)), window);
     let mut observer = Observer::default();
     let mut schedule = Schedule::default();
-    let mut pause = INTERVAL;
-    let mut judged = Instant::now();
+    let mut pace = Pace::new(Instant::now());
+    let (mut next, mut was_wrong) = (Instant::now() + INTERVAL, false);
     loop {
-        let is_last = stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout);
+        let (waiting, is_last) =
+            match requests.recv_timeout(next.saturating_duration_since(Instant::now())) {
+                Ok(Request::Look(waiting)) => (Some(waiting), false),
+                Err(RecvTimeoutError::Timeout) => (None, false),
+                Ok(Request::Stop) | Err(RecvTimeoutError::Disconnected) => (None, true),
+            };
+        // Questions must not make the thread work more than it does after news.
+        if waiting.is_some() && Instant::now() < next && !pace.is_stale(Instant::now()) {
+            continue;
+        }
         if !is_last {
             engine.catch_up();
         }
         let start = Instant::now();
-        let is_urgent = failures.update(start);
+        next = start + INTERVAL;
+        pace.note(
+            start,
+            &engine.report(),
+            failures.update(start),
+            engine.last_news(),
+        );
         store.note_look(history.now());
-        if !is_urgent && !is_last && judged.elapsed() < CALM_INTERVAL {
+        let begins_slot = !is_last && schedule.begins_slot(SystemTime::now());
+        if !is_last && !begins_slot && !pace.is_due(start, window, waiting.is_some() || !was_wrong)
+        {
             continue;
         }
-        judged = start;
-        let report = engine.report();
+        pace.note_look(start);
+        was_wrong = is_wrong(&engine.report()) || failures.are_recent();
+        let report = if was_wrong && !is_last {
+            engine.recent_report()
+        } else {
+            engine.report()
+        };
         let mut looked_at = 0;
-        let begins_slot = !is_last && schedule.begins_slot(SystemTime::now());
         let mut failing = None;
-        let (found, excused, assessment) = if is_wrong(&report) || failures.are_recent() {
+        let (found, excused, assessment) = if was_wrong {
             let snapshot = engine.snapshot_of(&report);
             let failures = failures.all(&mut observer.uids);
             let lookups = report.names.counts.by_owner.iter();
@@ -153,6 +201,7 @@ fn watch(
         let onsets = history.onsets();
         let failing = failing.map(|of| of.with(&onsets));
         engine.show_onsets(onsets);
+        drop(waiting);
         let trim = || {
             if looked_at >= MANY_EVENTS {
                 sys::trim_memory();
@@ -179,7 +228,7 @@ fn watch(
         } else {
             PAUSE_FACTOR
         };
-        pause = (start.elapsed() * factor).clamp(INTERVAL, LONGEST);
+        next = Instant::now() + (start.elapsed() * factor).clamp(INTERVAL, LONGEST);
         if is_last {
             break;
         }
@@ -188,14 +237,13 @@ fn watch(
 
 /// True if something has failed in the window, or a table or a name warns.
 fn is_wrong(report: &NodeReport) -> bool {
-    let fails = |figures: &Figures| figures.episodes.iter().any(|e| e.recent.failed > 0);
+    let fails = |figures: &Figures| figures.failing_kinds() > 0;
     let mut tables = report.tables.iter();
     fails(&report.figures.total)
         || report.figures.owners.values().any(fails)
         || warns(&report.names.facts)
         || tables.any(|table| table.pressure != PressureState::Normal)
-        || (report.conntrack)
-            .is_some_and(|of| ratio(of.entries.into(), of.limit.into()) >= CONNTRACK_NEARLY_FULL)
+        || pace::is_conntrack_nearly_full(report)
 }
 
 /// A DNS server always has samples of its queries, so those count only if some have failed.

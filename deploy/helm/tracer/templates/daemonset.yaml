@@ -59,6 +59,9 @@ spec:
             {{- with .Values.historyFile }}
             - --history-file={{ . }}
             {{- end }}
+            {{- if eq (.Values.collect | default "all") "basic" }}
+            - --collect=basic
+            {{- end }}
             {{- if has (toString .Values.protocolHeaders) (list "false" "off") }}
             - --protocol-headers=off
             {{- end }}

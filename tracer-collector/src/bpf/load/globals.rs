@@ -37,6 +37,8 @@ pub struct Parameters {
     pub silent_after: Duration,
     /// Whether the programs read the headers of protocols.
     pub reads_headers: bool,
+    /// False if connections are not followed, and calls are not counted by peer.
+    pub follows_calls: bool,
     /// The only node that is counted, if several share the kernel.
     pub node: Option<Node>,
 }
@@ -108,6 +110,7 @@ pub(super) struct Globals<'a> {
     creators: Creators,
     stream_messages: u32,
     reads_headers: u32,
+    follows_calls: u32,
     cast_type: u32,
     /// Where functions of the kernel begin and end.
     bounds: Vec<(&'static str, u64)>,
@@ -155,6 +158,7 @@ impl<'a> Globals<'a> {
             // With static functions, the verifier would exceed its limit of steps.
             stream_messages: if follows_tcp { 8 } else { 0 },
             reads_headers: parameters.reads_headers.into(),
+            follows_calls: parameters.follows_calls.into(),
             cast_type: cast.map_or(0, |cast| cast.to_type),
             bounds,
             offsets: &offsets.globals,
@@ -179,6 +183,7 @@ impl<'a> Globals<'a> {
             ("OFF_CGROUP_PARENT", creators.parent_offset.as_bytes()),
             ("SYSCALL_LAYOUT", SYSCALL_LAYOUT.as_bytes()),
             ("READS_HEADERS", self.reads_headers.as_bytes()),
+            ("FOLLOWS_CALLS", self.follows_calls.as_bytes()),
             ("CAST_TYPE", self.cast_type.as_bytes()),
             ("STREAM_MESSAGES", self.stream_messages.as_bytes()),
         ];

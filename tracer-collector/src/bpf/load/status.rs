@@ -30,6 +30,21 @@ pub struct HookStatus {
 }
 
 impl HookStatus {
+    /// The status of a hook that the settings leave out.
+    pub(super) fn off(hook: Hook) -> Self {
+        Self {
+            hook,
+            state: State::Off,
+            mechanism: String::new(),
+            reason: "the agent runs with --collect basic".to_owned(),
+            obstacle: None,
+            misses_events: false,
+            not_seen: String::new(),
+            has_socket_programs: false,
+            verified: Vec::new(),
+        }
+    }
+
     /// True if the hook deserves an alert: events are not counted, and somebody could change that.
     pub const fn is_impaired(&self) -> bool {
         match self.state {

@@ -118,6 +118,16 @@ impl Maps {
         Ok(reading)
     }
 
+    /// The lookups of one client.
+    pub fn lookups_of(&self, client: &dns::Key) -> Result<dns::Counts> {
+        Ok(self.dns.get(client, 0)?.counts)
+    }
+
+    /// The connections of one client.
+    pub fn connections_of(&self, client: &tcp::Key) -> Result<tcp::Counts> {
+        Ok(self.tcp.get(client, 0)?.counts)
+    }
+
     fn add_totals(&self, reading: &mut Reading) -> Result<()> {
         for family in 0..FAMILIES {
             for counts in self.neigh_node.get(&family, 0)?.iter() {

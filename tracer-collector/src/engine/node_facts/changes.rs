@@ -8,6 +8,7 @@ mod routes;
 mod settings;
 
 use std::{
+    os::fd::BorrowedFd,
     sync::{Arc, Mutex},
     time::{Duration, Instant, SystemTime},
 };
@@ -79,11 +80,15 @@ impl Changes {
         }
     }
 
-    /// Receives notifications for this long. They have no timestamp, so they must be read at once.
-    pub fn listen(&mut self, pause: Duration) {
+    /// Receives notifications for this long, or until `interrupt` is readable. They have no timestamp, so they must be read at once.
+    pub fn listen(&mut self, pause: Duration, interrupt: BorrowedFd) {
         let end = Instant::now() + pause;
         while let Some(left) = end.checked_duration_since(Instant::now())
-            && notifications::wait(self.routing.iter().chain(self.firewall.socket()), left)
+            && notifications::wait(
+                self.routing.iter().chain(self.firewall.socket()),
+                interrupt,
+                left,
+            )
         {
             self.receive();
             self.firewall.receive();
@@ -111,7 +116,7 @@ impl Changes {
     /// Logs the changes that have settled, and polls the sources that send no notifications.
     pub fn step(&mut self, resolver: &Mutex<Resolver>, report: &NodeReport, is_failing: bool) {
         let (now, log) = (Instant::now(), &mut self.log);
-        self.pods.step(resolver, log, now, is_failing);
+        self.pods.step(resolver, log, now);
         self.routes.step(log, now, |index| self.devices.name(index));
         for (change, device) in self.firewall.step(now, is_failing) {
             match device {

@@ -4,7 +4,7 @@
 //! A request has only addresses and ports. They select among sockets, entries and events, and never become a file's name.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex},
     thread,
@@ -53,6 +53,8 @@ const NAMES_PAUSE: Duration = Duration::from_millis(25);
 /// Most conntrack entries of a target that are reported: without an answer, and with one.
 const MOST_UNANSWERED: usize = 32;
 const MOST_ANSWERED: usize = 16;
+/// So many targets with one port share a walk of the conntrack table, which then yields the port's other entries too.
+const SHARED_PORT: usize = 3;
 /// Most listeners of the node that are reported, for each protocol.
 const MOST_LISTENERS: usize = 128;
 /// Most processes of a listener's owner that are searched for its socket.
@@ -87,11 +89,12 @@ impl Looker {
         let holders = self.holders(targets, &devices);
         let mut facts = NodeFacts::default();
         let mut of_node: BTreeMap<bool, Vec<Owned>> = BTreeMap::new();
+        let mut shared = entries_at_shared_ports(targets);
         for (&target, holder) in targets.iter().zip(holders) {
             if began.elapsed() > TIME_LIMIT {
                 break;
             }
-            let mut look = self.calls(target, holder, &devices);
+            let mut look = self.calls(target, holder, shared.remove(&target), &devices);
             if let Some(pod) = self.pod_with(target.address.ip()) {
                 let inside = Inside::of(&pod, &self.resolver);
                 self.read_server(&mut look, Some(&pod), inside, Some(&pod), &mut facts);
@@ -116,11 +119,16 @@ impl Looker {
         facts
     }
 
-    /// What becomes of this node's calls to the target.
-    fn calls(&self, target: LookTarget, holder: Holder, devices: &[Device]) -> Look {
-        let protocol = if target.udp { UDP } else { TCP };
-        let read = conntrack::is_active().then(|| entries::to(protocol, target.address));
-        let (entries, is_complete) = read.and_then(Result::ok).unwrap_or_default();
+    /// What becomes of this node's calls to the target. `all`: its conntrack entries, if they have been read.
+    fn calls(
+        &self,
+        target: LookTarget,
+        holder: Holder,
+        all: Option<Vec<Entry>>,
+        devices: &[Device],
+    ) -> Look {
+        let read = || entries_to(target.udp, &[target.address]);
+        let (entries, is_complete) = all.map_or_else(read, |all| (all, true));
         let has_rate = is_complete && matches!(holder, Holder::Outside { .. });
         let connected = (self.hints.last_connect(target.address)).filter(|_| !target.udp);
         Look {
@@ -291,6 +299,39 @@ impl Looker {
         );
         host.facts(self.window).firewall_matches
     }
+}
+
+/// Conntrack's entries, and true if these are all.
+fn entries_to(udp: bool, addresses: &[SocketAddr]) -> (Vec<Entry>, bool) {
+    let read = conntrack::is_active().then(|| entries::to(if udp { UDP } else { TCP }, addresses));
+    read.and_then(Result::ok).unwrap_or_default()
+}
+
+/// All entries of the targets whose port many have, from one walk of the table for each port. It leaves out a port with too
+/// many entries, because a busy target could displace those of the others.
+fn entries_at_shared_ports(targets: &[LookTarget]) -> HashMap<LookTarget, Vec<Entry>> {
+    let mut ports: BTreeMap<_, Vec<SocketAddr>> = BTreeMap::new();
+    for &LookTarget { address, udp } in targets {
+        ports
+            .entry((udp, address.is_ipv4(), address.port()))
+            .or_default()
+            .push(address);
+    }
+    let mut found = HashMap::new();
+    for ((udp, ..), addresses) in ports
+        .into_iter()
+        .filter(|(_, all)| all.len() >= SHARED_PORT)
+    {
+        if let (entries, true) = entries_to(udp, &addresses) {
+            for address in addresses {
+                let own = entries
+                    .iter()
+                    .filter(|entry| entry.original.destination == address);
+                found.insert(LookTarget { address, udp }, own.copied().collect());
+            }
+        }
+    }
+    found
 }
 
 /// The name of the process that has this socket. The files of another user's processes cannot be listed, so all that may have it

@@ -3,8 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-/// Time between two readings while there is no new suspect.
+/// Time between two readings while there is no new suspect. A question gets no older facts.
 pub const INTERVAL: Duration = Duration::from_secs(10);
+/// The same from [`SETTLED`] after the last new suspect on.
+const LASTING: Duration = Duration::from_secs(20);
+const SETTLED: Duration = Duration::from_secs(40);
 /// Shortest time between two readings.
 const SHORTEST: Duration = Duration::from_secs(2);
 /// The times of the follow-up readings, counted from the first reading of a new suspect.
@@ -25,15 +28,20 @@ struct Last {
 }
 
 impl Schedule {
-    /// True if it is time for a reading.
-    pub fn is_due(&self, now: Instant, has_new_suspect: bool) -> bool {
+    /// True if it is time for a reading. `is_wanted`: a question waits, or the network has changed since the last one.
+    pub fn is_due(&self, now: Instant, has_new_suspect: bool, is_wanted: bool) -> bool {
         let Some(last) = &self.0 else {
             return true;
         };
         let pause = (last.took * COST_FACTOR).max(SHORTEST);
         let mut follow_ups = FOLLOW_UPS.iter().map(|after| last.news_at + *after);
         let next = follow_ups.find(|at| *at > last.at);
-        now >= last.at + pause && (has_new_suspect || now >= next.unwrap_or(last.at + INTERVAL))
+        let interval = if is_wanted || last.at < last.news_at + SETTLED {
+            INTERVAL
+        } else {
+            LASTING
+        };
+        now >= last.at + pause && (has_new_suspect || now >= next.unwrap_or(last.at + interval))
     }
 
     /// Notes a reading that began `at` this moment.
@@ -58,7 +66,7 @@ mod tests {
         for second in 0..45 {
             let now = start + Duration::from_secs(second);
             has_new_suspect |= news(second);
-            if schedule.is_due(now, has_new_suspect) {
+            if schedule.is_due(now, has_new_suspect, false) {
                 schedule.note(now, Duration::from_millis(millis), has_new_suspect);
                 has_new_suspect = false;
                 read.push(second);
@@ -71,6 +79,15 @@ mod tests {
     fn readings_begin_at_once_and_back_off() {
         assert_eq!(readings(1, |_| false), [0, 2, 5, 10, 20, 30, 40]);
         assert_eq!(readings(1, |at| at == 0), [0, 2, 5, 10, 20, 30, 40]);
+    }
+
+    #[test]
+    fn a_lasting_failure_is_read_seldom_unless_somebody_asks() {
+        let (start, mut schedule) = (Instant::now(), Schedule::default());
+        schedule.note(start, Duration::ZERO, true);
+        schedule.note(start + SETTLED, Duration::ZERO, false);
+        let is_due = |pause, is_wanted| schedule.is_due(start + SETTLED + pause, false, is_wanted);
+        assert!(!is_due(INTERVAL, false) && is_due(INTERVAL, true) && is_due(LASTING, false));
     }
 
     #[test]

@@ -93,26 +93,48 @@ pub fn with_reply(reply: Tuple) -> io::Result<Option<Entry>> {
 /// Like [`Table::with_original`], but in any conntrack zone. Of several entries, it prefers one that is translated. The
 /// kernel walks the whole table for this.
 pub fn in_any_zone(original: Tuple) -> io::Result<Option<Entry>> {
-    let (own, _) = filtered(original, FILTER_TUPLE, MOST_ZONES, |own| own == original)?;
+    let (own, _) = filtered(
+        original,
+        FILTER_TUPLE | by_address(original),
+        MOST_ZONES,
+        |own| own == original,
+    )?;
     let own = own.into_iter();
     Ok(own.max_by_key(|entry| entry.reply.source != original.destination))
 }
 
-/// Some of the connections that clients have opened to this address. The kernel walks the whole table for this.
-/// Also returns true if these are all.
-pub fn to(protocol: u8, destination: SocketAddr) -> io::Result<(Vec<Entry>, bool)> {
+/// Some of the connections that clients have opened to these addresses, which have the same family and port. The kernel walks
+/// the whole table for this. Also returns true if these are all.
+pub fn to(protocol: u8, destinations: &[SocketAddr]) -> io::Result<(Vec<Entry>, bool)> {
+    let Some((&destination, others)) = destinations.split_first() else {
+        return Ok((Vec::new(), true));
+    };
     let original = Tuple {
         protocol,
         source: destination,
         destination,
     };
-    let is_wanted = |own: Tuple| own.destination == destination;
+    let address = if others.is_empty() {
+        by_address(original)
+    } else {
+        0
+    };
+    let is_wanted = |own: Tuple| destinations.contains(&own.destination);
     filtered(
         original,
-        FILTER_DESTINATION_PORT,
+        FILTER_DESTINATION_PORT | address,
         MOST_AT_DESTINATION,
         is_wanted,
     )
+}
+
+/// The flag that lets the kernel compare the destination's address, if it can.
+const fn by_address(original: Tuple) -> u32 {
+    if original.source.is_ipv4() {
+        FILTER_DESTINATION
+    } else {
+        0
+    }
 }
 
 /// The first entries with a wanted original tuple, and true if these are all. The kernel sends only those that agree with
@@ -123,10 +145,10 @@ fn filtered(
     most: usize,
     is_wanted: impl Fn(Tuple) -> bool,
 ) -> io::Result<(Vec<Entry>, bool)> {
-    let (family, flags) = if original.source.is_ipv4() {
-        (AF_INET, flags | FILTER_DESTINATION)
+    let family = if original.source.is_ipv4() {
+        AF_INET
     } else {
-        (AF_INET6, flags)
+        AF_INET6
     };
     let flags = DefaultNla::new(CTA_FILTER_ORIG_FLAGS, flags.to_ne_bytes().to_vec());
     let asked = vec![

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     net::IpAddr,
     sync::{Arc, Mutex},
-    time::{Duration, Instant, SystemTime},
+    time::{Instant, SystemTime},
 };
 
 use tracer_model::{
@@ -15,29 +15,23 @@ use tracer_model::{
 use super::log::{Log, change};
 use crate::{engine::locks::lock, export::time_of_day::before, pods::Resolver};
 
-/// Time between two checks while nothing fails. The address leases have the exact times of the changes.
-const INTERVAL: Duration = Duration::from_secs(3);
-
 /// The owner of each address, and when it was noticed.
 type Owners = HashMap<IpAddr, (Arc<Owner>, Instant)>;
 
-/// The time of the last check, and the owners at that time.
+/// [`Resolver::decisions`] at the last check, and the owners at that time.
 #[derive(Default)]
-pub struct Pods(Option<(Instant, Owners)>);
+pub struct Pods(Option<(u64, Owners)>);
 
 impl Pods {
-    pub fn step(
-        &mut self,
-        resolver: &Mutex<Resolver>,
-        log: &mut Log,
-        now: Instant,
-        is_failing: bool,
-    ) {
-        if !is_failing && self.0.as_ref().is_some_and(|(at, _)| now < *at + INTERVAL) {
-            return;
-        }
+    pub fn step(&mut self, resolver: &Mutex<Resolver>, log: &mut Log, now: Instant) {
         let resolver = lock(resolver);
-        if !resolver.have_sources_answered() {
+        let decisions = resolver.decisions();
+        if !resolver.have_sources_answered()
+            || self
+                .0
+                .as_ref()
+                .is_some_and(|(known, _)| *known == decisions)
+        {
             return;
         }
         let owned = |(address, _)| {
@@ -83,6 +77,6 @@ impl Pods {
         for change in changes {
             log.note(change);
         }
-        self.0 = Some((now, present));
+        self.0 = Some((decisions, present));
     }
 }
