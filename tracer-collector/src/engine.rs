@@ -460,8 +460,11 @@ impl Engine {
     }
 
     fn fresh_snapshot(&self, detail: Detail) -> Result<Snapshot> {
-        self.questions.await_facts();
-        let mut report = self.reports.fresh()?;
+        let mut report = if self.questions.await_facts() {
+            self.reports.ask()?
+        } else {
+            self.reports.fresh()?
+        };
         if self.catch_up() {
             report = self.reports.fresh()?;
         }

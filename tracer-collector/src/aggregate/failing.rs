@@ -13,7 +13,7 @@ use crate::bpf::maps::Reading;
 /// A pod with failures in the window, as of the last full reading.
 pub(super) struct Failing {
     owner: Arc<Owner>,
-    /// What its windows got.
+    /// The counts that were last added to its windows.
     grown: Figures,
     dns: Vec<(dns::Key, dns::Counts)>,
     tcp: Vec<(tcp::Key, tcp::Counts)>,

@@ -59,7 +59,7 @@ pub fn declared() -> Result<BTreeMap<String, Map>> {
     Ok(maps)
 }
 
-/// Gives the maps in [`OF_CALLS`] the least size. The object cannot be loaded without them.
+/// Gives the maps in [`OF_CALLS`] one entry each. The object cannot be loaded without them.
 pub fn shrink_maps_of_calls(maps: &mut BTreeMap<String, Map>) {
     for (_, map) in maps
         .iter_mut()

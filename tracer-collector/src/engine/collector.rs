@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Result;
 use tokio::sync::watch;
-use tracer_common::Hook;
+use tracer_common::{ClientMap, Hook};
 use tracer_model::facts::NodeFacts;
 
 use super::{
@@ -200,8 +200,12 @@ impl Collector {
                     if !is_fresh(&self.report) {
                         self.collect();
                     }
+                    let has_old_facts =
+                        !Arc::ptr_eq(&self.report.node_facts, &self.node_facts.borrow());
                     if self.report.is_unsaved {
                         self.remember(Duration::ZERO);
+                        self.send();
+                    } else if has_old_facts {
                         self.send();
                     }
                     // The requester may be gone.
@@ -484,6 +488,11 @@ impl Collector {
         self.history.note(second, entries, figures.total.totals());
         let maps = &self.probes.maps;
         self.report.fillings = maps.fillings(self.aggregate.reading(), figures.dns_pending());
+        if !self.probes.programs.is_attached(Hook::Tcp) {
+            // They may have only one entry each, while the counts of an earlier agent remain.
+            let unused = [ClientMap::Connecting, ClientMap::Connections].map(ClientMap::name);
+            self.report.fillings.retain(|of| !unused.contains(&of.map));
+        }
         self.report.misses = self.probes.programs.misses();
         // An agent that continues the counters of an earlier one does not know when details were lost: perhaps just now.
         let lost = |node_figures: &NodeFigures, hook: usize| {

@@ -104,7 +104,7 @@ pub struct Watcher {
     pub hints: Arc<Hints>,
     /// The flows, for their losses and round-trip times.
     pub flows: Arc<Mutex<Flows>>,
-    /// Those who wait for facts.
+    /// Requests that wait for new facts.
     pub questions: Arc<Questions>,
     /// Where the facts go.
     pub facts: watch::Sender<Arc<NodeFacts>>,
@@ -142,8 +142,13 @@ impl Watcher {
             let report = self.reports.borrow().clone();
             let (now, window) = (Instant::now(), report.agent.window);
             let kinds = failing_kinds(&report);
+            if let Some(failing) = &mut failing {
+                // With a short window, the facts would expire between two slow readings.
+                failing.is_wanted |= !waiting.is_empty() || window < 3 * schedule::LASTING;
+            }
+            let is_read = |of: &Failing| of.schedule.is_due(now, false, of.is_wanted);
             if self.hub.has_news()
-                || !waiting.is_empty()
+                || failing.as_ref().is_some_and(is_read)
                 || kinds != listed.1
                 || now >= listed.0 + SAME_SUSPECTS
             {
@@ -160,9 +165,9 @@ impl Watcher {
             paths.note_retries(&suspects.retried);
             data_path.note_reasons(suspects.cilium_reasons);
             if kinds > 0 || !suspects.is_empty() {
-                let failing = failing.get_or_insert_default();
-                failing.is_wanted |= !waiting.is_empty();
-                failing.look(&self, &report, &suspects, &mut bursts, now);
+                failing
+                    .get_or_insert_default()
+                    .look(&self, &report, &suspects, &mut bursts, now);
             } else {
                 failing = None;
             }

@@ -62,6 +62,11 @@ impl Reports {
         if is_fresh(&latest) && !latest.is_unsaved {
             return Ok(latest);
         }
+        self.ask()
+    }
+
+    /// Like [`Self::fresh`], and the report also has the latest facts.
+    pub fn ask(&self) -> Result<Arc<NodeReport>> {
         let (reply, report) = sync_channel(1);
         // Without a collector the request is dropped, and `reply` with it.
         let _ = self.requests.send(Request::Report(reply));

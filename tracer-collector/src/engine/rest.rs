@@ -44,7 +44,7 @@ impl Rest {
         (report.tables.iter()).all(|table| table.pressure == PressureState::Normal)
     }
 
-    /// True if nothing has happened since the last call that only a full reading can attribute to its pod and its time.
+    /// True if no full reading is needed for what has happened since the last call.
     /// `decisions` grows with what is known about pods.
     pub fn note(&mut self, totals: &Reading, decisions: u64) -> bool {
         let tables = Figures {

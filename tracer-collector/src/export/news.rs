@@ -1,4 +1,4 @@
-//! Distinguishes new failures from repeated ones. The agent works at once for news, and seldom for a fault that only lasts.
+//! Distinguishes new failures from repeated ones. The agent works at once for news, and seldom for an unchanged fault.
 
 use std::{
     hash::{BuildHasher as _, Hash},
@@ -43,7 +43,7 @@ impl News {
     }
 }
 
-/// A hash of who fails, towards whom, and how.
+/// A hash of the client, the server and the result.
 fn kind(event: &Event) -> u64 {
     let how = match &event.details {
         Details::NeighbourOverflow { family, .. } => hash(family.known().map(discriminant)),

@@ -39,6 +39,8 @@ pub static CALM: LazyLock<Duration> =
     LazyLock::new(|| test_settings::calm().unwrap_or(Duration::from_mins(5)));
 /// A finding that was there so long ago may have turned into another one.
 pub const JUST_NOW: Duration = Duration::from_secs(10);
+/// A pod that still fails so long after its first failure gets a Kubernetes Event. A rollout makes shorter problems.
+pub const LONG: Duration = Duration::from_secs(30);
 /// The least time between two changes. It grows with the age of the finding, so that one that lasts a day has about 50.
 const PAUSE: Duration = Duration::from_mins(1);
 /// Pods by which an entry can be found.
@@ -108,6 +110,9 @@ pub struct ActiveFinding {
     #[serde(skip)]
     read: Option<Moment>,
     uncounted: u64,
+    /// For how long after that reading its calls may have failed unseen, because the next look came no sooner.
+    #[serde(skip)]
+    pub unseen: Duration,
     /// True once other findings have shared its counter. From then on, its events are counted.
     counts_events: bool,
     /// Failures until then are in `totals`.
@@ -283,16 +288,11 @@ impl ActiveFinding {
 
     /// True if these failures had a better explanation until they ended: a destination that answers again is no dead
     /// endpoint, but its last failures are in the window for some time.
-    pub fn has_explained(
-        &self,
-        now: Moment,
-        lately: Duration,
-        clock: &Clock,
-        of: &Observed,
-    ) -> bool {
+    pub fn has_explained(&self, now: Moment, clock: &Clock, of: &Observed) -> bool {
         let last = of.last.and_then(|last| clock.moment(now, last));
-        last.is_some_and(|last| last.since(self.read.unwrap_or(self.failed)) <= lately)
-            && overlap::explains(&self.as_previous(), of)
+        last.is_some_and(|last| {
+            last.since(self.read.unwrap_or(self.failed)) <= self.unseen.max(JUST_NOW)
+        }) && overlap::explains(&self.as_previous(), of)
     }
 
     /// Adds the connects that failed after the attempts were last counted.
@@ -310,6 +310,12 @@ impl ActiveFinding {
         self.failed = failed.fold(self.failed, Moment::max);
     }
 
+    /// True if it is new, and its first record or its first Kubernetes Event may be due at the next look.
+    pub fn is_settling(&self, now: Moment) -> bool {
+        now.since(self.noticed) < 3 * LONG
+            && (self.recorded.is_none() || self.failed.since(self.started) < LONG)
+    }
+
     /// True if the rule found it until a moment ago.
     pub fn has_just_gone(&self, now: Moment, lately: Duration) -> bool {
         self.seen != now
@@ -320,7 +326,7 @@ impl ActiveFinding {
 
     /// The rule finds it again.
     pub fn see(&mut self, now: Moment, clock: &Clock, mut of: Observed) {
-        self.seen = now;
+        (self.seen, self.unseen) = (now, Duration::ZERO);
         let last = of.last.and_then(|last| clock.moment(now, last));
         self.failed = last.unwrap_or(now);
         let earlier = mem::replace(&mut self.calls, of.calls.clone()).into_iter();

@@ -118,6 +118,11 @@ impl History {
         state.tracker.notices(now, long)
     }
 
+    /// True if a new finding needs further looks soon.
+    pub fn is_settling(&self) -> bool {
+        self.state().tracker.is_settling()
+    }
+
     /// True if a finding has this pod now.
     pub fn affects(&self, pod: &str) -> bool {
         self.state().tracker.affects(pod)

@@ -50,3 +50,4 @@ pub use self::{
     store::Store,
     watcher::{Asker, Watcher},
 };
+pub use active::LONG;

@@ -9,7 +9,7 @@ use tracer_collector::{
 use tracer_diagnosis::thresholds::{CONNTRACK_NEARLY_FULL, ratio};
 use tracer_model::change;
 
-/// Until this long after news, it is judged after each [`INTERVAL`]. Some rules first wait whether a server only restarts.
+/// For this long after news, the node is judged every [`INTERVAL`]. Some rules first wait to see whether a server only restarts.
 const SETTLING: Duration = Duration::from_secs(40);
 /// Also the greatest age of the findings that a question gets.
 pub const INTERVAL: Duration = Duration::from_secs(3);
@@ -61,7 +61,7 @@ impl Pace {
         self.events += events;
     }
 
-    /// True if it is time for a look. `is_wanted`: a question waits, or a look would cost nothing.
+    /// True if it is time for a look. `is_wanted`: a question waits, a finding is new, or a look would cost nothing.
     pub fn is_due(&self, now: Instant, window: Duration, is_wanted: bool) -> bool {
         let is_within = |time| self.news.is_some_and(|at| now < at + time);
         let pause = if is_within(NEWS) {
@@ -97,6 +97,13 @@ fn signs(report: &NodeReport) -> Vec<usize> {
             .map(Figures::failing_kinds)
             .sum(),
         is_conntrack_nearly_full(report).into(),
+        report
+            .figures
+            .owners
+            .values()
+            .map(|pod| pod.server_failures.len())
+            .sum(),
+        names.paths.len(),
         names.captures.len(),
         names.detours.len(),
         names.wrong_addresses.len(),

@@ -38,7 +38,7 @@ pub struct Tracker {
     began: Option<Moment>,
     /// When it looked last.
     looked: Option<Moment>,
-    /// [`JUST_NOW`], and more if the last look is long ago.
+    /// [`JUST_NOW`], plus the extra time since the last look.
     lately: Duration,
     /// By pod, or by rule for findings about several pods.
     quotas: HashMap<String, Quota>,
@@ -102,9 +102,12 @@ impl Tracker {
     /// The notices of all findings. Each with true if its finding still fails, so long after its first failure.
     pub fn notices(&self, now: Moment, long: Duration) -> Vec<(PodNotice, bool)> {
         let mut all = Vec::new();
+        // Failures since the last look are not known yet.
+        let unseen = now.since(self.looked.unwrap_or(now)).min(pace::LONGEST);
         for open in &self.open {
             let lasts = open.failed.since(open.started) >= long;
-            let lasts = open.last_record().is_some() && lasts && now.since(open.failed) < long;
+            let lasts =
+                open.last_record().is_some() && lasts && now.since(open.failed) < long + unseen;
             // A finding stays open for minutes after its last failure, with what was seen then.
             if !lasts && self.looked != Some(open.seen) {
                 continue;
@@ -165,6 +168,11 @@ impl Tracker {
             .collect()
     }
 
+    /// True if the last look had a finding that [is settling](ActiveFinding::is_settling).
+    pub fn is_settling(&self) -> bool {
+        (self.open.iter()).any(|open| self.looked == Some(open.seen) && open.is_settling(open.seen))
+    }
+
     /// True if nothing lasts.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
@@ -184,11 +192,14 @@ impl Tracker {
             .map(|last| now.since(last))
             .unwrap_or_default();
         self.lately = JUST_NOW + pause.min(pace::LONGEST).saturating_sub(pace::INTERVAL);
+        for open in &mut self.open {
+            open.unseen = open.unseen.max(self.lately);
+        }
         let mut new = Vec::new();
         for of in observed {
             let mut open = self.open.iter_mut();
             match open.find(|open| open.seen != now && open.is_same(&of) && open.may_include(&of)) {
-                Some(open) if open.has_explained(now, self.lately, clock, &of) => new.push(of),
+                Some(open) if open.has_explained(now, clock, &of) => new.push(of),
                 Some(open) if open.rule == of.rule => {
                     open.subject.clone_from(&of.subject);
                     open.see(now, clock, of);
@@ -256,7 +267,7 @@ impl Tracker {
         if let Some(open) = self
             .open
             .iter_mut()
-            .find(|open| open.has_explained(now, self.lately, clock, &of) && open.may_include(&of))
+            .find(|open| open.has_explained(now, clock, &of) && open.may_include(&of))
         {
             open.seen = now;
             open.take_batches(now, clock, &mut of);

@@ -14,6 +14,7 @@ use tracer_collector::{
     aggregate::{Figures, pressure::PressureState},
     engine::Engine,
     export::{assessment::Assessment, report::NodeReport},
+    host::clock::thread_time,
     sys,
 };
 use tracer_diagnosis::{evidence::Evidence, judge::explain, query::tracing::lasting_targets};
@@ -33,7 +34,7 @@ use super::{
 
 /// How often the thread looks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// After a look, this many times as long as it took passes until the next. So the thread takes at most 1 % of one CPU, unless
+/// After a look, this many times its CPU time passes until the next. So the thread takes at most 1 % of one CPU, unless
 /// a look takes more than 50 ms.
 const PAUSE_FACTOR: u32 = 100;
 /// The same after a look at [`MANY_EVENTS`]: the node is in an outage, and needs its CPUs.
@@ -106,7 +107,7 @@ impl Watcher {
         Arc::clone(&self.history)
     }
 
-    /// For the API.
+    /// A handle with which the API requests a look.
     pub fn asker(&self) -> Asker {
         Asker {
             history: self.history(),
@@ -160,11 +161,12 @@ fn watch(
         );
         store.note_look(history.now());
         let begins_slot = !is_last && schedule.begins_slot(SystemTime::now());
-        if !is_last && !begins_slot && !pace.is_due(start, window, waiting.is_some() || !was_wrong)
-        {
+        let is_wanted = waiting.is_some() || !was_wrong || history.is_settling();
+        if !is_last && !begins_slot && !pace.is_due(start, window, is_wanted) {
             continue;
         }
         pace.note_look(start);
+        let began = thread_time();
         was_wrong = is_wrong(&engine.report()) || failures.are_recent();
         let report = if was_wrong && !is_last {
             engine.recent_report()
@@ -228,7 +230,8 @@ fn watch(
         } else {
             PAUSE_FACTOR
         };
-        next = Instant::now() + (start.elapsed() * factor).clamp(INTERVAL, LONGEST);
+        next = Instant::now()
+            + (thread_time().saturating_sub(began) * factor).clamp(INTERVAL, LONGEST);
         if is_last {
             break;
         }

@@ -3,7 +3,7 @@
 use std::{
     net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex},
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use tracer_model::{
@@ -38,6 +38,7 @@ const IPTABLES: [&str; 4] = ["filter", "mangle", "raw", "security"];
 
 #[derive(Default)]
 pub struct Host {
+    next_hops_read: Option<Instant>,
     firewall: Firewall,
     matches: Kept<(IpAddr, SocketAddr), FirewallMatch>,
     forwarding: Kept<String, ForwardingOff>,
@@ -162,7 +163,11 @@ impl Host {
         devices: &[Device],
         resolver: &Mutex<Resolver>,
     ) {
-        let is_current = |last: SystemTime| last.elapsed().is_ok_and(|age| age < INTERVAL);
+        let pause = self
+            .next_hops_read
+            .replace(Instant::now())
+            .map_or(INTERVAL, |at| at.elapsed().max(INTERVAL));
+        let is_current = |last: SystemTime| last.elapsed().is_ok_and(|age| age < pause);
         let of_calls = suspects
             .ends
             .worst()

@@ -53,7 +53,7 @@ const NAMES_PAUSE: Duration = Duration::from_millis(25);
 /// Most conntrack entries of a target that are reported: without an answer, and with one.
 const MOST_UNANSWERED: usize = 32;
 const MOST_ANSWERED: usize = 16;
-/// So many targets with one port share a walk of the conntrack table, which then yields the port's other entries too.
+/// At least this many targets on one port share one walk of the conntrack table, which then yields the port's other entries too.
 const SHARED_PORT: usize = 3;
 /// Most listeners of the node that are reported, for each protocol.
 const MOST_LISTENERS: usize = 128;
@@ -307,7 +307,7 @@ fn entries_to(udp: bool, addresses: &[SocketAddr]) -> (Vec<Entry>, bool) {
     read.and_then(Result::ok).unwrap_or_default()
 }
 
-/// All entries of the targets whose port many have, from one walk of the table for each port. It leaves out a port with too
+/// All entries of targets that share a port, from one walk of the table for each port. It leaves out a port with too
 /// many entries, because a busy target could displace those of the others.
 fn entries_at_shared_ports(targets: &[LookTarget]) -> HashMap<LookTarget, Vec<Entry>> {
     let mut ports: BTreeMap<_, Vec<SocketAddr>> = BTreeMap::new();

@@ -19,7 +19,7 @@ use crate::engine::locks::lock;
 /// After this time, a question goes on with the earlier facts.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Shared by those who ask and the thread that reads the facts.
+/// Shared by the API's handlers and the thread that reads the facts.
 pub struct Questions {
     /// Readable while somebody waits.
     bell: OwnedFd,
@@ -29,7 +29,7 @@ pub struct Questions {
 }
 
 impl Questions {
-    /// Nobody waits yet.
+    /// Creates an empty queue.
     pub fn new() -> Result<Self> {
         Ok(Self {
             bell: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
@@ -39,15 +39,17 @@ impl Questions {
         })
     }
 
-    /// Blocks for a new reading, if the last one is old.
-    pub fn await_facts(&self) {
-        if self.are_facts_old.load(Ordering::Relaxed) {
+    /// Blocks for a new reading, if the last one is old. True if it had to wait.
+    pub fn await_facts(&self) -> bool {
+        let is_old = self.are_facts_old.load(Ordering::Relaxed);
+        if is_old {
             let (done, wait) = channel();
             lock(&self.waiting).push(done);
-            // Without the bell, the thread finds the question at its next step.
+            // If this fails, the thread finds the question at its next step.
             let _ = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
             let _ = wait.recv_timeout(PATIENCE);
         }
+        is_old
     }
 
     pub(super) fn bell(&self) -> BorrowedFd<'_> {
@@ -56,7 +58,7 @@ impl Questions {
 
     /// The questions that wait. Dropping them lets them go on.
     pub(super) fn take(&self) -> Vec<Sender<()>> {
-        // It fails if the bell has not rung.
+        // It fails if the eventfd is not set.
         let _ = rustix::io::read(&self.bell, &mut [0; 8]);
         mem::take(&mut lock(&self.waiting))
     }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 /// Time between two readings while there is no new suspect. A question gets no older facts.
 pub const INTERVAL: Duration = Duration::from_secs(10);
-/// The same from [`SETTLED`] after the last new suspect on.
-const LASTING: Duration = Duration::from_secs(20);
+/// Time between two readings once no new suspect has appeared for [`SETTLED`].
+pub const LASTING: Duration = Duration::from_secs(20);
 const SETTLED: Duration = Duration::from_secs(40);
 /// Shortest time between two readings.
 const SHORTEST: Duration = Duration::from_secs(2);

@@ -10,8 +10,7 @@ use std::{
 use tracer_collector::{aggregate::NodeFigures, export::events::Follower};
 use tracer_model::{event::Details, owner::Owner};
 
-/// A pod that still fails so long after its first failure gets events. A rollout makes shorter problems.
-pub const LONG: Duration = Duration::from_secs(30);
+pub use crate::history::LONG;
 /// Time without a failure after which the next one begins anew. The same as for the episodes in a pod's figures.
 pub const CALM: Duration = Duration::from_mins(5);
 /// Batches that are read at once, so that a flood of events does not keep the reader busy.
