@@ -37,7 +37,8 @@ fn lookups_are_explained_and_connections_are_said_to_be_unwatched() {
             case.expect(web, &["[dns-server-error]", &failed(6)]);
             case.expect(pay, &["[firewall-rule]", &failed(6)]);
             let verdict = case.why(cart);
-            assert_eq!(verdict["health"], "unknown", "{verdict:#}");
+            assert_eq!(verdict["findings"], serde_json::json!([]), "{verdict:#}");
+            assert_eq!(verdict["complete"], false, "{verdict:#}");
             assert!(
                 verdict
                     .to_string()

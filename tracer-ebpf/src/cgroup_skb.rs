@@ -26,7 +26,7 @@ const PASS: i32 = 1;
 pub fn dns_egress(ctx: SkBuffContext) -> i32 {
     let mut segment = Segment::default();
     if let Some(carrier) = packet::carrier::<true>(&ctx, |_| (), |parsed| segment = parsed) {
-        if !dns::leaves(&ctx, &carrier) && FOLLOWS_CALLS.load() != 0 {
+        if !dns::leaves(&ctx, &carrier) {
             udp::udp_leaves(ctx.skb.skb);
         }
     } else {
@@ -50,7 +50,7 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
     };
     let mut segment = Segment::default();
     if let Some(carrier) = packet::carrier::<false>(&ctx, on_control, |parsed| segment = parsed) {
-        if !dns::arrives(&ctx, &carrier) && FOLLOWS_CALLS.load() != 0 {
+        if !dns::arrives(&ctx, &carrier) {
             udp::udp_arrives(ctx.skb.skb);
         }
     } else {

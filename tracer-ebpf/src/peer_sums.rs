@@ -60,9 +60,6 @@ pub fn has(key: &Key) -> bool {
 /// The place that counts for this key: its own, or a merged one. If there is none, [`sums`] counts the loss.
 #[inline(always)]
 pub fn place(key: &Key) -> u64 {
-    if FOLLOWS_CALLS.load() == 0 {
-        return NOWHERE;
-    }
     let (owner, [low, high]) = (key.owner, key.address);
     peer_sums_place(owner.cgroup_id, owner.net_cookie, low, high, key.details)
 }
@@ -70,9 +67,6 @@ pub fn place(key: &Key) -> u64 {
 /// The counters at a place. Without a place, `calls` count as lost.
 #[inline(always)]
 pub fn sums(place: u64, calls: u64) -> Option<&'static mut Sums> {
-    if FOLLOWS_CALLS.load() == 0 {
-        return None;
-    }
     if let Some(entry) = CACHE.at(place as u32) {
         return Some(&mut entry.sums);
     }
@@ -90,6 +84,10 @@ extern "C" fn peer_sums_place(
     high: u64,
     details: u64,
 ) -> u64 {
+    // Not in the callers, whose stack frames would grow.
+    if FOLLOWS_CALLS.load() == 0 {
+        return NOWHERE;
+    }
     let mut key = Key {
         owner: dns::Key {
             cgroup_id,

@@ -127,6 +127,9 @@ pub extern "C" fn udp_arrives(skb: *mut __sk_buff) -> u64 {
 
 #[inline(always)]
 fn parse<const IS_SENT: bool>(ctx: &SkBuffContext) -> Option<u64> {
+    if FOLLOWS_CALLS.load() == 0 {
+        return None;
+    }
     // Parsed again, because values that stay alive in the caller would multiply the verifier's paths through the DNS code.
     let carrier = packet::carrier::<IS_SENT>(ctx, |_| (), |_| ()).filter(|of| !of.over_tcp)?;
     let skb = ctx.skb.skb;

@@ -7,29 +7,8 @@ use anyhow::Result;
 use tracer_common::{counters::Counters as _, dns, tcp};
 use tracer_model::owner::Owner;
 
-use super::{Aggregate, Figures};
+use super::{Aggregate, Failing, Figures};
 use crate::bpf::maps::Reading;
-
-/// A pod with failures in the window, as of the last full reading.
-pub(super) struct Failing {
-    owner: Arc<Owner>,
-    /// The counts that were last added to its windows.
-    grown: Figures,
-    dns: Vec<(dns::Key, dns::Counts)>,
-    tcp: Vec<(tcp::Key, tcp::Counts)>,
-}
-
-impl Failing {
-    /// Its keys are added later.
-    pub(super) fn new(owner: Arc<Owner>, grown: Figures) -> Self {
-        Self {
-            owner,
-            grown,
-            dns: Vec::new(),
-            tcp: Vec::new(),
-        }
-    }
-}
 
 impl Aggregate {
     /// Finds the keys of the failing pods, which are sorted by name.

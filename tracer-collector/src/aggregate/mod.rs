@@ -38,7 +38,6 @@ use tracer_model::owner::Owner;
 
 use self::{
     dead_endpoints::DeadEndpoints,
-    failing::Failing,
     figures::Windows,
     ledger::{Additive, Ledger},
     shares::Shares,
@@ -89,6 +88,15 @@ pub struct Aggregate {
     reading: Reading,
     #[serde(skip)]
     figures: Arc<NodeFigures>,
+}
+
+/// A pod with failures in the window, as of the last full reading.
+struct Failing {
+    owner: Arc<Owner>,
+    /// The counts that were last added to its windows.
+    grown: Figures,
+    dns: Vec<(dns::Key, dns::Counts)>,
+    tcp: Vec<(tcp::Key, tcp::Counts)>,
 }
 
 impl Aggregate {
@@ -385,7 +393,12 @@ impl Aggregate {
             let windows = self.windows.entry(owner.clone()).or_default();
             windows.note(seconds, figures, &grown);
             if windows.has_failures(seconds) {
-                self.failing.push(Failing::new(owner.clone(), grown));
+                self.failing.push(Failing {
+                    owner: owner.clone(),
+                    grown,
+                    dns: Vec::new(),
+                    tcp: Vec::new(),
+                });
             }
         }
         if self.windows.len() > node.owners.len() {

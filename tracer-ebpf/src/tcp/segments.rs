@@ -26,7 +26,7 @@ const FIRST_TIMEOUT_MS: core::ops::Range<u32> = 190..400;
 /// would take as long as the whole body.
 #[inline(always)]
 pub fn note<const SENT: bool>(skb: *mut __sk_buff, segment: Segment) -> Option<()> {
-    if FOLLOWS_CALLS.load() == 0 || segment.len == 0 || !is_active() {
+    if segment.len == 0 || !is_active() || FOLLOWS_CALLS.load() == 0 {
         return None;
     }
     let sk = read_fast::<u64>(skb as u64, OFF_SK_BUFF_SK.load())?;
