@@ -462,7 +462,7 @@ fn earlier_failures_do_not_count_against_a_new_address_owner() {
     // Repeat an attempt if it ended without the kernel running any eBPF program.
     let mut made = 0;
     let mut call_until = |seen: u64| {
-        while made - scene.unseen_ends(client.address(Family::V6)) < seen {
+        while made < seen + scene.unseen_ends(client.address(Family::V6)) {
             call(&client, to, Means::Polled, 1, "unreachable");
             made += 1;
         }

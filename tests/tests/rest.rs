@@ -100,13 +100,17 @@ fn a_new_fault_beside_a_lasting_one_does_not_wait_for_the_next_slow_look() {
     agent.wait_ready();
 
     let [old, new] = &pods;
+    let _dns = tests::dns::Server::start(&lab.hub, &[new.hub(Family::V4)]);
     let lasting = || refused(old, old.hub(Family::V4), [CLOSED].into_iter());
     let both = || {
         let client = Client {
             timeout: Duration::from_millis(300),
             linger: Duration::ZERO,
         };
-        client.run(new, vec![Lookup::new("a.test", A, new.hub(Family::V4)); 2]);
+        client.run(
+            new,
+            vec![Lookup::new("refused.test", A, new.hub(Family::V4)); 2],
+        );
         lasting();
     };
     let start = Instant::now();

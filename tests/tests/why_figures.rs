@@ -50,6 +50,8 @@ fn the_share_is_that_of_the_calls_since_the_first_failure() {
                 total.call(2, web.at(80), Seen::Answer);
                 half.call(2, web.at(80), Seen::Answer);
             });
+            // A resting agent reads the counters of healthy pods only every 5 s, or for a scrape.
+            case.metrics();
             let rounds = call_for(7, || {
                 total.call(2, web.at(81), REFUSED);
                 half.call(1, web.at(81), REFUSED);
