@@ -29,6 +29,10 @@ pub enum Trait {
     GuessesPlace,
     /// It has evidence for what happens to the packets, but not for the hop at fault.
     WithoutPlace,
+    /// Packets are sent to a wrong MAC address. A trace that sees this adds the hop.
+    WrongMac,
+    /// It is about the way between two nodes, so it holds only if a trace may end there.
+    BetweenNodes,
     /// It shows only that a replica does not serve, which may follow from an overload.
     NotServing,
     /// Only a trace shows it: the place at which packets end, without a reason.

@@ -12,7 +12,7 @@ use crate::causes::diagnoses::{Diagnoses, Seen, of_all_nodes};
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::prelude::*;
 use crate::causes::proposals::{Place, Proposals, Proposed};
-use crate::evidence::drop_reasons::{KERNEL_DROP, WRONG_MAC};
+use crate::evidence::drop_reasons::KERNEL_DROP;
 use crate::evidence::trace::End;
 use crate::thresholds::{ALL_LOST, MOST_CLUSTER_CANDIDATES};
 
@@ -142,16 +142,14 @@ fn of_trace<'a>(symptom: &Symptom<'a>, present: &Explanation<'a>) -> Option<Expl
     let loss = symptom.loss()?.clone();
     let (place, last) = (&loss.place, loss.place.last());
     let hop = place.hop();
-    if [WRONG_MAC, next_node::WRONG_MAC].contains(&present.id) && place.end == End::WrongMac {
+    if present.id.has(Trait::WrongMac) && place.end == End::WrongMac {
         return Some(Explanation {
             hop,
             ..present.clone()
         });
     }
     let stays = match present.certainty {
-        _ if [large_packets::ID, next_node::TUNNEL].contains(&present.id) => {
-            place.has(Hop::Network)
-        }
+        _ if present.id.has(Trait::BetweenNodes) => place.has(Hop::Network),
         _ if present.id == KERNEL_DROP => hop.is_none(),
         Certainty::Observed => true,
         Certainty::Unknown => false,

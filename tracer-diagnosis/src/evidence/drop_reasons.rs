@@ -90,7 +90,8 @@ pub const KERNEL_DROP: CauseId = CauseId::new("kernel-drop").with(&[Trait::Witho
 /// The id of the cause for packets that arrive damaged.
 pub const BAD_CHECKSUM: CauseId = CauseId::new("bad-checksum");
 /// The id of packets that arrive with the MAC address of another host.
-pub const WRONG_MAC: CauseId = CauseId::new("wrong-mac-address").with(&[Trait::WithoutPlace]);
+pub const WRONG_MAC: CauseId =
+    CauseId::new("wrong-mac-address").with(&[Trait::WithoutPlace, Trait::WrongMac]);
 
 /// The id of packets that arrive at a host which does not have their address.
 pub const NOT_FORWARDED: CauseId = CauseId::new("not-forwarded");

@@ -3,7 +3,8 @@
 use crate::causes::prelude::*;
 use std::net::IpAddr;
 
-pub const ID: CauseId = CauseId::new("large-packets-lost").with(&[Trait::WithoutPlace]);
+pub const ID: CauseId =
+    CauseId::new("large-packets-lost").with(&[Trait::WithoutPlace, Trait::BetweenNodes]);
 pub const CAUSE: Cause = Cause::new(&[ID], explain);
 
 /// A wrong MTU affects all pods of a node, so this is one fault.

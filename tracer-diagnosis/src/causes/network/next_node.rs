@@ -9,9 +9,13 @@ use crate::causes::prelude::*;
 use crate::thresholds::{FEW, PATTERN, TUNNEL_SILENT};
 use crate::words::{argument, counted, list, span};
 
-pub const TUNNEL: CauseId =
-    CauseId::new("tunnel-silent").with(&[Trait::WithoutPlace, Trait::NodeCutOff]);
-pub const WRONG_MAC: CauseId = CauseId::new("tunnel-wrong-mac").with(&[Trait::WithoutPlace]);
+pub const TUNNEL: CauseId = CauseId::new("tunnel-silent").with(&[
+    Trait::WithoutPlace,
+    Trait::BetweenNodes,
+    Trait::NodeCutOff,
+]);
+pub const WRONG_MAC: CauseId =
+    CauseId::new("tunnel-wrong-mac").with(&[Trait::WithoutPlace, Trait::WrongMac]);
 pub const NODE: CauseId = CauseId::new("next-node-silent").with(&[
     Trait::ServerAbsent,
     Trait::GuessesPlace,
