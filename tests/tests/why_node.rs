@@ -13,7 +13,8 @@ use tests::process::Reaped;
 use tests::wait::ensure;
 use tests::{Family, eventually};
 
-/// The limit does not explain what a policy drops on the way to the same pod.
+/// The limit does not explain what a policy drops on the way to the same pod. Finding that policy among many rules is expensive,
+/// which must not delay the measurement of the limit.
 #[test]
 fn a_throttled_server_is_named_with_its_numbers() {
     replay(["cart", "denied", "dns"], |case, [cart, denied, dns]| {
@@ -33,12 +34,16 @@ fn a_throttled_server_is_named_with_its_numbers() {
             cgroup.take_in(pid.parse().expect("it is a process ID"));
         }
         let _limit = CpuLimit::set(&cgroup, 1, 200);
+        let others: Vec<_> = (10_000..14_000)
+            .map(|port| format!("tcp dport {port} drop"))
+            .collect();
+        let _others = case.rule("filter hook forward priority 1", &others.join("; "));
         let _policy = case.deny(dns, "tcp dport 9153");
         denied.call(6, dns.at(9153), TIMEOUT);
 
         let mut seen = Vec::new();
         // Bursts name the limit before its periods have been measured.
-        case.repeat_within(11 * LONG, dns, "periods", || {
+        case.repeat_until(dns, "periods", || {
             seen.extend(cart.at_once(40, || cart.resolve(service, "ok.test", DNS_TIMEOUT)));
         });
         // Slow answers are enough to name the limit. A lookup fails only if its burst needs more CPU time than the server

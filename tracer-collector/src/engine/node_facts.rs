@@ -9,6 +9,7 @@ mod daemons;
 mod data_path;
 mod degraded_links;
 mod dns_servers;
+mod failing;
 mod host;
 mod host_addresses;
 pub(super) mod inside;
@@ -36,7 +37,6 @@ mod tunnels;
 mod waits;
 
 use std::{
-    collections::VecDeque,
     rc::Rc,
     sync::{Arc, Mutex},
     thread,
@@ -45,28 +45,11 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
-use tracer_model::time::Time;
-use tracer_model::{
-    change::last_of_network,
-    facts::{DuplicateAddress, LastConnect, Look, NetworkLoss, NetworkProcess, NodeFacts},
-    owner::Owner,
-};
+use tracer_model::{change::last_of_network, facts::NodeFacts};
 
 use self::{
-    bursts::Bursts,
-    changes::Changes,
-    data_path::Detection,
-    dns_servers::DnsServers,
-    host::Host,
-    invalid::Invalid,
-    listeners::Listeners,
-    paths::Paths,
-    routeless::Routeless,
-    routes::Routes,
-    schedule::Schedule,
-    servers::{Running, Servers},
-    suspects::{Suspects, Tally},
-    transfers::Transfers,
+    bursts::Bursts, changes::Changes, data_path::Detection, dns_servers::DnsServers,
+    failing::Failing, invalid::Invalid, paths::Paths, routeless::Routeless, suspects::Suspects,
     tunnels::TunnelCounters,
 };
 pub use self::{look::Looker, questions::Questions, transfers::nodes_with_unfinished_transfers};
@@ -75,13 +58,6 @@ use crate::{
     aggregate::Figures,
     bpf::maps::Hints,
     export::{events::Hub, report::NodeReport},
-    host::{
-        clock::thread_time,
-        duplicate_addresses,
-        network_losses::{self, Counters},
-        processes::{self, Place},
-        routing,
-    },
     pods::{Resolver, kubernetes::Directory},
 };
 
@@ -142,13 +118,14 @@ impl Watcher {
             let report = self.reports.borrow().clone();
             let (now, window) = (Instant::now(), report.agent.window);
             let kinds = failing_kinds(&report);
-            if let Some(failing) = &mut failing {
-                // With a short window, the facts would expire between two slow readings.
-                failing.is_wanted |= !waiting.is_empty() || window < 3 * schedule::LASTING;
+            // With a short window, the facts would expire between two slow readings.
+            if let Some(failing) = &mut failing
+                && (!waiting.is_empty() || window < 3 * schedule::LASTING)
+            {
+                failing.want();
             }
-            let is_read = |of: &Failing| of.schedule.is_due(now, false, of.is_wanted);
             if self.hub.has_news()
-                || failing.as_ref().is_some_and(is_read)
+                || failing.as_ref().is_some_and(|failing| failing.is_due(now))
                 || kinds != listed.1
                 || now >= listed.0 + SAME_SUSPECTS
             {
@@ -210,12 +187,13 @@ impl Watcher {
                 ..(failing.as_ref()).map_or_else(NodeFacts::default, |state| state.facts(window))
             };
             changes.add_to(&mut facts, window, failing.is_some());
-            if let Some(failing) = &mut failing {
-                failing.is_wanted |=
-                    last_of_network(&facts.changes) > last_of_network(&self.facts.borrow().changes);
+            if let Some(failing) = &mut failing
+                && last_of_network(&facts.changes) > last_of_network(&self.facts.borrow().changes)
+            {
+                failing.want();
             }
-            let is_old = |of: &Failing| of.schedule.is_due(now, false, true);
-            self.questions.set_old(failing.as_ref().is_some_and(is_old));
+            let is_old = failing.as_ref().is_some_and(|failing| failing.is_old(now));
+            self.questions.set_old(is_old);
             self.facts.send_if_modified(|current| {
                 let is_new = **current != facts;
                 if is_new {
@@ -237,22 +215,6 @@ impl Watcher {
                 .filter(|node| *node != *report.agent.node)
         })
     }
-
-    /// The processes of the pods with most failures.
-    fn processes(&self, pods: &Tally<Arc<Owner>>) -> Vec<Running> {
-        let (owners, places): (Vec<Arc<Owner>>, Vec<Place>) = {
-            let resolver = lock(&self.resolver);
-            let place = |owner: &Arc<Owner>| Some((owner.clone(), resolver.place(owner)?));
-            pods.worst()
-                .into_iter()
-                .filter_map(|(owner, _)| place(owner))
-                .unzip()
-        };
-        let processes = processes::find(&places);
-        let places = places.into_iter().zip(processes);
-        let of_owner = |(owner, (place, processes))| (owner, place, processes);
-        owners.into_iter().zip(places).map(of_owner).collect()
-    }
 }
 
 /// How many counters of the node and its pods have failures in the window.
@@ -263,149 +225,4 @@ fn failing_kinds(report: &NodeReport) -> usize {
         .values()
         .chain([&report.figures.total]);
     all.map(Figures::failing_kinds).sum()
-}
-
-/// The facts that were read since the failures began.
-#[derive(Default)]
-struct Failing {
-    schedule: Schedule,
-    /// True if a question waits, or the network has changed since the last reading.
-    is_wanted: bool,
-    /// The suspects of the last reading.
-    suspects: Rc<Suspects>,
-    /// The readings of the window, and the last one before it.
-    losses: VecDeque<(Instant, Counters)>,
-    duplicates: Vec<DuplicateAddress>,
-    processes: Vec<NetworkProcess>,
-    last_connects: Vec<LastConnect>,
-    outside: Vec<Look>,
-    servers: Servers,
-    listeners: Listeners,
-    routes: Routes,
-    transfers: Transfers,
-    host: Host,
-}
-
-impl Failing {
-    /// Reads the files if that is due.
-    fn look(
-        &mut self,
-        watcher: &Watcher,
-        report: &NodeReport,
-        suspects: &Rc<Suspects>,
-        bursts: &mut Bursts,
-        now: Instant,
-    ) {
-        let last_connect = |address| {
-            Some(LastConnect {
-                address,
-                time: Time::ago(watcher.hints.last_connect(address)?),
-            })
-        };
-        self.last_connects = suspects
-            .idle
-            .worst()
-            .into_iter()
-            .filter_map(|(to, _)| last_connect(*to))
-            .collect();
-        let has_new = suspects.has_new(&self.suspects);
-        if self.schedule.is_due(now, has_new, self.is_wanted) {
-            self.is_wanted = false;
-            self.suspects = suspects.clone();
-            let began = thread_time();
-            self.read(watcher, report, bursts, now);
-            self.schedule
-                .note(now, thread_time().saturating_sub(began), has_new);
-        }
-    }
-
-    fn read(&mut self, watcher: &Watcher, report: &NodeReport, bursts: &mut Bursts, now: Instant) {
-        let (window, suspects, resolver) = (report.agent.window, &self.suspects, &watcher.resolver);
-        let is_old = |at: &Instant| now.duration_since(*at) > window;
-
-        let is_shared = report.agent.shared_kernel.is_some();
-        self.losses
-            .push_back((now, network_losses::read(is_shared)));
-        while self.losses.get(1).is_some_and(|(at, _)| is_old(at)) {
-            self.losses.pop_front();
-        }
-
-        let mut servers = watcher.processes(&suspects.servers);
-        let count = servers.len();
-        servers.extend(watcher.processes(&suspects.timing_out));
-        bursts.suspect(&servers, now);
-        servers.truncate(count);
-        self.servers.read(servers, resolver, now, window);
-        self.listeners.read(suspects, resolver);
-        self.transfers.read(suspects, resolver);
-        let needs_devices = !suspects.ends.is_empty()
-            || !suspects.cut_off.is_empty()
-            || !suspects.unnamed.is_empty()
-            || !suspects.filtered.is_empty();
-        let devices = needs_devices
-            .then(|| routing::devices().ok())
-            .flatten()
-            .unwrap_or_default();
-        self.routes.read(
-            suspects,
-            &devices,
-            (&*watcher.hints, &watcher.flows),
-            watcher.directory.as_deref(),
-        );
-        self.host.read(suspects, &devices, resolver);
-        if let Some(cluster) = &watcher.directory {
-            self.outside = outside::servers(suspects, cluster, resolver, &devices);
-        }
-
-        self.duplicates.clear();
-        self.processes.clear();
-        for owner in suspects.pods() {
-            let inside = inside::Inside::of(owner, resolver);
-            if let Some((pid, netns)) = inside.as_ref().and_then(inside::Inside::process) {
-                let pod = owner.to_string();
-                self.processes.push(NetworkProcess { pod, pid, netns });
-            }
-            let inside = inside.filter(|_| suspects.failing.count(owner) > 0);
-            let addresses = inside.and_then(|inside| inside.read(duplicate_addresses::of));
-            for address in addresses.unwrap_or_default() {
-                self.duplicates.push(DuplicateAddress {
-                    namespace: owner.namespace().to_owned(),
-                    pod: owner.pod().to_owned(),
-                    address: address.to_string(),
-                });
-            }
-        }
-    }
-
-    fn facts(&self, window: Duration) -> NodeFacts {
-        NodeFacts {
-            cpu_waits: self.servers.cpu_waits(),
-            stalled_servers: self.servers.stalled(window),
-            closed_ports: self.listeners.facts(window),
-            broken_routes: self.routes.facts(window),
-            stuck_transfers: self.transfers.facts(window),
-            last_connects: self.last_connects.clone(),
-            looks: self.outside.clone(),
-            network_losses: self.network_losses(),
-            duplicate_addresses: self.duplicates.clone(),
-            network_processes: self.processes.clone(),
-            ..self.host.facts(window)
-        }
-    }
-
-    fn network_losses(&self) -> Vec<NetworkLoss> {
-        let (Some((from, before)), Some((to, now))) = (self.losses.front(), self.losses.back())
-        else {
-            return Vec::new();
-        };
-        let seconds = to.duration_since(*from).as_secs_f64();
-        let grown = network_losses::growth(before, now).into_iter();
-        let loss = |((device, counter), grown): ((String, &str), u64)| NetworkLoss {
-            device,
-            counter: counter.to_owned(),
-            grown,
-            seconds,
-        };
-        grown.map(loss).collect()
-    }
 }

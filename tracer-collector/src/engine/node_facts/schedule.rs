@@ -12,8 +12,8 @@ const SETTLED: Duration = Duration::from_secs(40);
 const SHORTEST: Duration = Duration::from_secs(2);
 /// The times of the follow-up readings, counted from the first reading of a new suspect.
 const FOLLOW_UPS: [Duration; 3] = [SHORTEST, Duration::from_secs(5), INTERVAL];
-/// A reading waits this many times as long as the CPU worked for the last one. So readings take at most 0.5 % of one CPU,
-/// however often the suspects change.
+/// A reading waits this many times as long as the CPU worked for the last one. So the readings of one schedule take at most
+/// 0.5 % of one CPU, however often the suspects change.
 const COST_FACTOR: u32 = 200;
 
 /// The readings of one period of failures.
