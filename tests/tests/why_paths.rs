@@ -4,10 +4,11 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use tests::entries::{know, mac};
-use tests::field::apps::{Call, LONG, REFUSED, Seen};
+use tests::field::apps::{Call, LONG, REFUSED, Seen, answer_until_idle};
 use tests::field::causes::{DUPLICATE, LOSSY_PATH, SLOW_PATH};
 use tests::field::{Host, replay, replay_over, replay_with, shell};
-use tests::{Family, netns::DEVICE};
+use tests::wait::ensure;
+use tests::{Family, eventually, netns::DEVICE};
 
 #[test]
 fn each_of_many_addresses_has_figures_of_its_path() {
@@ -76,6 +77,55 @@ fn a_path_that_has_become_slow_is_a_warning() {
             },
         );
         case.expect_not_on_node(&format!("to {} ", far.ip));
+    });
+}
+
+/// The kernel keeps a connection's last round-trip time however long it is idle. Half of the calls wait for their first
+/// acknowledgement whenever the agent looks.
+#[test]
+fn idle_connections_of_a_pool_do_not_hide_a_delay() {
+    const DELAY: f64 = 0.5;
+    replay_over(&[Family::V4], ["cart", "api"], |case, [cart, api]| {
+        let _server = api.serve_with(80, |stream| drop(answer_until_idle(stream, 24 * LONG)));
+        let call = Call {
+            answer: 8000,
+            ..Call::new(api.at(80), 4 * LONG)
+        };
+        let pool = cart.hold(100, api.at(80));
+        assert!(pool.iter().all(|stream| call.over(stream) == Seen::Answer));
+        let server_flow = || {
+            let snapshot = case.agent.snapshot();
+            let mut flows = snapshot["flows"].as_array().into_iter().flatten();
+            flows
+                .find(|flow| flow["pod"] == api.name)
+                .cloned()
+                .unwrap_or_default()
+        };
+        // For two seconds, the times of these calls still count.
+        eventually(4 * LONG, || {
+            let flow = server_flow();
+            ensure(flow["idle_seconds"].as_f64() >= Some(3.0), || {
+                flow.to_string()
+            })
+        });
+
+        let _delay = case.delay(api, DELAY);
+        let mut times = Vec::new();
+        std::thread::scope(|scope| {
+            for (number, stream) in pool.iter().enumerate() {
+                scope.spawn(move || assert_eq!(call.over(stream), Seen::Answer));
+                std::thread::sleep(Duration::from_millis(100));
+                if number % 5 == 0 {
+                    times.extend(server_flow()["round_trip_seconds"].as_f64());
+                }
+            }
+        });
+        let is_slow = |seconds: &f64| *seconds > DELAY / 10.0;
+        let first = times.iter().position(is_slow);
+        assert!(
+            first.is_some_and(|first| times[first..].iter().all(is_slow)),
+            "{times:?}"
+        );
     });
 }
 

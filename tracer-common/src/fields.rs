@@ -132,6 +132,7 @@ macro_rules! kernel_fields {
                 OFF_TCP_SOCK_DUPLICATES, "tcp_sock", "dsack_dups", [];
                 OFF_TCP_SOCK_SHORTEST_RTT, "tcp_sock", "rtt_min", [];
                 OFF_TCP_SOCK_LATEST_RTT, "tcp_sock", "rack.rtt_us", [];
+                OFF_TCP_SOCK_LATEST_RTT_BEGAN, "tcp_sock", "rack.mstamp", [];
                 OFF_TCP_SOCK_WRITE_SEQ, "tcp_sock", "write_seq", [];
                 OFF_TCP_SOCK_SND_UNA, "tcp_sock", "snd_una", [];
                 OFF_TCP_SOCK_SND_WL1, "tcp_sock", "snd_wl1", [];

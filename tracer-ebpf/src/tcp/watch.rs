@@ -38,6 +38,9 @@ const PAUSE_MS: core::ops::Range<u32> = 50..5_000;
 const WAITING_MS: u32 = 1_000;
 /// A stall is reported again after this time, so that a verdict has it for as long as it lasts.
 const AGAIN_MS: u32 = 15_000;
+/// A connection is timed for two looks after its last data, because the acknowledgement may come after the first. Its
+/// round-trip time counts if it was measured at most this long before its last packet.
+const FRESH_MS: u32 = 2_000;
 
 /// Not attached: user space runs it. Its argument is [`Open::looked_at`].
 #[raw_tracepoint(tracepoint = "inet_sock_set_state")]
@@ -87,9 +90,10 @@ fn look(round: u32, sk: u64, place: u64) -> Option<u64> {
     if exchange.has(flag::ENDED) || quiet >= if is_suspect { WATCHED_MS } else { IDLE_MS } {
         return None;
     }
-    let packets = exchange.unsaved.packets;
     let flow_place = tcp_save(sk, place);
-    tcp_time_flow(sk, flow_place, packets as u64);
+    if quiet < FRESH_MS {
+        tcp_time_flow(sk, flow_place);
+    }
     let flow = flows::at(flow_place as u32)?;
     if flow.open.looked_at != round {
         flow.open = Open {
@@ -110,31 +114,31 @@ fn look(round: u32, sk: u64, place: u64) -> Option<u64> {
     is_due.then(|| tcp_stall(sk, place, flow_place))
 }
 
-/// Notes the round-trip time of a connection that has sent so many packets since the last look.
+/// Notes the round-trip time of a connection that is in use.
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn tcp_time_flow(sk: u64, flow: u64, packets: u64) -> u64 {
-    time_flow(sk, flow as u32, packets).is_some() as u64
+extern "C" fn tcp_time_flow(sk: u64, flow: u64) -> u64 {
+    time_flow(sk, flow as u32).is_some() as u64
 }
 
 #[inline(always)]
-fn time_flow(sk: u64, flow: u32, packets: u64) -> Option<()> {
-    let (latest, shortest) = (
-        OFF_TCP_SOCK_LATEST_RTT.load(),
-        OFF_TCP_SOCK_SHORTEST_RTT.load(),
-    );
-    if packets == 0 || latest == ABSENT || shortest == ABSENT {
-        return None;
-    }
-    // While the only packet is in flight, the latest time is an old one.
-    if packets == 1
-        && read::<u32>(sk, OFF_TCP_SOCK_WRITE_SEQ.load())?
-            != read::<u32>(sk, OFF_TCP_SOCK_SND_UNA.load())?
+fn time_flow(sk: u64, flow: u32) -> Option<()> {
+    if OFF_TCP_SOCK_LATEST_RTT.load() == ABSENT
+        || OFF_TCP_SOCK_LATEST_RTT_BEGAN.load() == ABSENT
+        || OFF_TCP_SOCK_MSTAMP.load() == ABSENT
+        || OFF_TCP_SOCK_SHORTEST_RTT.load() == ABSENT
     {
         return None;
     }
-    let shortest = read::<u32>(sk, shortest + MINMAX_VALUE).filter(|us| *us < 0x1000_0000)?;
-    flows::at(flow)?.note_round_trips(read(sk, latest)?, shortest, (JIFFY_NS.load() / 1000) as u32);
+    let latest = read::<u32>(sk, OFF_TCP_SOCK_LATEST_RTT.load())?;
+    let measured_us = read::<u64>(sk, OFF_TCP_SOCK_LATEST_RTT_BEGAN.load())? + latest as u64;
+    // Until new data is acknowledged, the latest time is from the connection's previous use.
+    if read::<u64>(sk, OFF_TCP_SOCK_MSTAMP.load())? > measured_us + FRESH_MS as u64 * 1000 {
+        return None;
+    }
+    let shortest = read::<u32>(sk, OFF_TCP_SOCK_SHORTEST_RTT.load() + MINMAX_VALUE)
+        .filter(|us| *us < 0x1000_0000)?;
+    flows::at(flow)?.note_round_trips(latest, shortest, (JIFFY_NS.load() / 1000) as u32);
     Some(())
 }
 
