@@ -14,7 +14,7 @@ use crate::{
     dns,
     drops::accept_queue::drops_unaccepted,
     layout::FOLLOWS_CALLS,
-    packet::{self, ACK, RST, Segment},
+    packet::{self, ACK, RST, RawContext as _, Segment},
     tcp::segments,
     udp,
 };
@@ -27,10 +27,10 @@ pub fn dns_egress(ctx: SkBuffContext) -> i32 {
     let mut segment = Segment::default();
     if let Some(carrier) = packet::carrier::<true>(&ctx, |_| (), |parsed| segment = parsed) {
         if !dns::leaves(&ctx, &carrier) {
-            udp::udp_leaves(ctx.skb.skb);
+            udp::udp_leaves(ctx.raw());
         }
     } else {
-        segments::note::<true>(ctx.skb.skb, segment);
+        segments::note::<true>(ctx.raw(), segment);
         dns::sample_at_server(&ctx, segment.len, ANSWER);
     }
     PASS
@@ -43,18 +43,18 @@ pub fn dns_ingress(ctx: SkBuffContext) -> i32 {
             return;
         }
         if flags & RST != 0 {
-            segments::tcp_note_reset(ctx.skb.skb, (flags & ACK) as u64);
+            segments::tcp_note_reset(ctx.raw(), (flags & ACK) as u64);
         } else if flags & ACK == 0 {
-            drops_unaccepted(ctx.skb.skb);
+            drops_unaccepted(ctx.raw());
         }
     };
     let mut segment = Segment::default();
     if let Some(carrier) = packet::carrier::<false>(&ctx, on_control, |parsed| segment = parsed) {
         if !dns::arrives(&ctx, &carrier) {
-            udp::udp_arrives(ctx.skb.skb);
+            udp::udp_arrives(ctx.raw());
         }
     } else {
-        segments::note::<false>(ctx.skb.skb, segment);
+        segments::note::<false>(ctx.raw(), segment);
         dns::sample_at_server(&ctx, segment.len, 0);
     }
     PASS

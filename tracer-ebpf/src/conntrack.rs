@@ -234,7 +234,7 @@ pub fn why_refused(net: u64) -> Option<Detail> {
     }
     let key = refusals_key(net)?;
     let now = refusals(net, cpu)?;
-    let before = match CONNTRACK_REFUSALS.get_ptr(key) {
+    let before = match CONNTRACK_REFUSALS.get_ptr(&key) {
         // SAFETY: a map's value, which belongs to this CPU.
         Some(before) => unsafe { *before },
         // The namespace had no refusals when the hook was attached, or did not exist yet.
@@ -244,7 +244,7 @@ pub fn why_refused(net: u64) -> Option<Detail> {
     if !insert_failed && now.dropped == before.dropped {
         return None;
     }
-    let _ = CONNTRACK_REFUSALS.insert(key, now, 0); // if full, evicts the least recently used entry
+    let _ = CONNTRACK_REFUSALS.insert(&key, &now, 0); // if full, evicts the least recently used entry
     // A lost race increments both counters (nf_ct_resolve_clash).
     Some(if insert_failed {
         Detail::ConntrackInsertFailed
@@ -343,7 +343,7 @@ unsafe extern "C" fn step(_index: u32, walk: *mut c_void) -> i64 {
         && (refusals.dropped | refusals.insert_failed) != 0
         && let Some(key) = refusals_key(walk.net)
     {
-        let _ = CONNTRACK_REFUSALS.insert(key, refusals, 0); // if full, evicts the least recently used entry
+        let _ = CONNTRACK_REFUSALS.insert(&key, &refusals, 0); // if full, evicts the least recently used entry
     }
     // The list's head is not part of a namespace, so the values read at that step belong to no namespace.
     let Some(next) = read::<u64>(walk.net, OFF_NET_LIST.load()) else {

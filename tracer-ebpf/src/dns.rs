@@ -49,7 +49,7 @@ pub use self::{
 use crate::{
     conntrack,
     log::log,
-    packet::{self, Carrier},
+    packet::{self, Carrier, RawContext as _},
     util::{has_shortcuts, hide_from_verifier, is_active},
 };
 
@@ -103,7 +103,7 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
         let header = Header::load(ctx, carrier)?;
         if header.is_response() {
             let message = Message::of(carrier, &header);
-            if !has_shortcuts() || dns_short_reply(ctx.skb.skb, &message) == NOT_SHORT {
+            if !has_shortcuts() || dns_short_reply(ctx.raw(), &message) == NOT_SHORT {
                 let asked_at = served::answered(ctx, &message);
                 samples::report_since(ctx, carrier.message, AT_SERVER | ANSWER, asked_at);
             }
@@ -146,8 +146,8 @@ fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) -> Optio
     query.server.address = query.server.address.map(hide);
     query.question = question(ctx, query.start, hide(header.questions as u32) != 0);
     // SAFETY: the verifier knows the context's fields.
-    query.segments = unsafe { (*ctx.skb.skb).gso_segs } as u16;
-    let skb = ctx.skb.skb;
+    query.segments = unsafe { (*ctx.raw()).gso_segs } as u16;
+    let skb = ctx.raw();
     pass(
         ctx,
         query.start,
@@ -183,7 +183,7 @@ fn pass(
 fn own_port(ctx: &SkBuffContext) -> u16 {
     // SAFETY: the verifier knows the context's fields.
     unsafe {
-        let common = (*ctx.skb.skb).__bindgen_anon_2.sk;
+        let common = (*ctx.raw()).__bindgen_anon_2.sk;
         if common.is_null() {
             0
         } else {
@@ -197,7 +197,7 @@ fn own_port(ctx: &SkBuffContext) -> u16 {
 fn is_as_connected(ctx: &SkBuffContext, carrier: &Carrier) -> bool {
     // SAFETY: the verifier knows the context's fields.
     unsafe {
-        let common = (*ctx.skb.skb).__bindgen_anon_2.sk;
+        let common = (*ctx.raw()).__bindgen_anon_2.sk;
         // The field has two bytes. Kernels before 5.18 treat the read as a part of a four-byte field.
         !common.is_null() && u16::from_be((*common).dst_port) == carrier.destination_port
     }
@@ -231,7 +231,7 @@ fn on_ingress(
             );
             answer.read(ctx, carrier, &header)?;
             answer.question = question(ctx, carrier.message, header.questions != 0);
-            let skb = ctx.skb.skb;
+            let skb = ctx.raw();
             pass(
                 ctx,
                 answer.start,
@@ -244,7 +244,7 @@ fn on_ingress(
     }
     if to_server && header.is_query() {
         let message = Message::of(carrier, &header);
-        let short = || dns_short_receive(ctx.skb.skb, &message);
+        let short = || dns_short_receive(ctx.raw(), &message);
         pass(ctx, carrier.message, AT_SERVER, short, || {
             served::received(ctx, &message)
         });

@@ -78,7 +78,7 @@ fn try_neigh_cleanup(ctx: &RawTracePointContext) -> Option<()> {
             let now_ns = unsafe { bpf_ktime_get_ns() };
             // If the map is full, the least recently used key is evicted, and the re-creation of that entry may go
             // unnoticed.
-            let _ = EVICTED.insert(key, now_ns, 0);
+            let _ = EVICTED.insert(&key, &now_ns, 0);
         }
         Gc::Periodic => {
             add(&mut node.evictions[Gc::Periodic as usize], 1);
@@ -98,7 +98,7 @@ fn by_whom(ctx: &RawTracePointContext) -> Gc {
     if NEIGH_CREATE_START.load() == 0 {
         // SAFETY: the helper has no precondition.
         let task = unsafe { bpf_get_current_task() };
-        return match PERIODIC_TASKS.get_ptr(task) {
+        return match PERIODIC_TASKS.get_ptr(&task) {
             Some(_) => Gc::Periodic,
             None => Gc::Other,
         };
@@ -139,7 +139,7 @@ pub fn work_start(ctx: RawTracePointContext) -> i32 {
     if is_periodic_work(function) {
         // SAFETY: the helper has no precondition.
         let task = unsafe { bpf_get_current_task() };
-        let _ = PERIODIC_TASKS.insert(task, 1, 0); // if full, this task's removals count as `Gc::Other`
+        let _ = PERIODIC_TASKS.insert(&task, &1, 0); // if full, this task's removals count as `Gc::Other`
     }
     0
 }
@@ -150,7 +150,7 @@ pub fn work_end(ctx: RawTracePointContext) -> i32 {
     if is_periodic_work(ctx.arg(1)) {
         // SAFETY: the helper has no precondition.
         let task = unsafe { bpf_get_current_task() };
-        let _ = PERIODIC_TASKS.remove(task); // fails if the work began before the hook was attached
+        let _ = PERIODIC_TASKS.remove(&task); // fails if the work began before the hook was attached
     }
     0
 }

@@ -210,7 +210,7 @@ fn was_evicted(net_cookie: u64, ifindex: u32, family: u16, address: [u32; 4], no
         family: family as u32,
         address,
     };
-    match EVICTED.get_ptr(key) {
+    match EVICTED.get_ptr(&key) {
         // SAFETY: a map's value.
         Some(at) => now_ns.wrapping_sub(unsafe { *at }) < THRASH_NS,
         None => false,
@@ -220,7 +220,7 @@ fn was_evicted(net_cookie: u64, ifindex: u32, family: u16, address: [u32; 4], no
 /// The counters of a namespace and family. If the map is full, the counters of the rest key.
 #[inline(always)]
 pub fn client(key: Key, netns: u32) -> Option<&'static mut Value> {
-    if let Some(value) = NEIGH.get_ptr_mut(key) {
+    if let Some(value) = NEIGH.get_ptr_mut(&key) {
         // SAFETY: entries are removed only long after the end of their namespace.
         return Some(unsafe { &mut *value });
     }
@@ -235,10 +235,10 @@ fn new_client(key: Key, netns: u32) -> Option<&'static mut Value> {
         ..Default::default()
     };
     // EEXIST is fine: another CPU has inserted the key first.
-    let _ = NEIGH.insert(key, fresh, BPF_NOEXIST as u64);
-    let value = NEIGH.get_ptr_mut(key).or_else(|| {
+    let _ = NEIGH.insert(&key, &fresh, BPF_NOEXIST as u64);
+    let value = NEIGH.get_ptr_mut(&key).or_else(|| {
         ring::count_full(ClientMap::Neigh);
-        NEIGH.get_ptr_mut(Key::rest(key.family as u16))
+        NEIGH.get_ptr_mut(&Key::rest(key.family as u16))
     })?;
     // SAFETY: as above.
     Some(unsafe { &mut *value })
@@ -439,7 +439,7 @@ fn new_forwarded(key: &ForwardedKey, netns: u32) -> Option<&'static mut Value> {
             ..Value::default()
         };
         // EEXIST is fine: another CPU has inserted the key first.
-        let _ = NEIGH_FORWARDED.insert(key, fresh, BPF_NOEXIST as u64);
+        let _ = NEIGH_FORWARDED.insert(key, &fresh, BPF_NOEXIST as u64);
     }
     if let Some(value) = NEIGH_FORWARDED.get_ptr_mut(key) {
         // SAFETY: as above.

@@ -66,7 +66,7 @@ extern "C" fn node_has_packet(skb: u64, receiver: u64) -> u64 {
 #[inline(always)]
 fn is_for_pod(skb: u64) -> Option<bool> {
     let destination = Ip::of(skb)?.destination()?;
-    Some(POD_ADDRESSES.get_ptr(destination).is_some())
+    Some(POD_ADDRESSES.get_ptr(&destination).is_some())
 }
 
 /// Global: see [`crate::util`].
@@ -81,7 +81,7 @@ extern "C" fn node_has_net(net: u64) -> u64 {
         return 0;
     };
     let is_own = inode == NODE_NETNS.load()
-        || was_created_here(net).unwrap_or_else(|| POD_NAMESPACES.get_ptr(inode).is_some());
+        || was_created_here(net).unwrap_or_else(|| POD_NAMESPACES.get_ptr(&inode).is_some());
     is_own as u64
 }
 

@@ -27,7 +27,7 @@ pub fn count_here(key: &Key, kind: Kind, n: u64, client: u32) {
     quota::enter(peers, key, &fresh, client, Share::of_peer(kind));
     let value = match PEERS.get_ptr_mut(key) {
         Some(value) => value,
-        None => match PEERS.get_ptr_mut(Key::rest(kind)) {
+        None => match PEERS.get_ptr_mut(&Key::rest(kind)) {
             Some(value) => value,
             None => return,
         },

@@ -150,8 +150,10 @@ extern "C" fn peer_sums_admit(quota: u64, details: u64) -> u64 {
         details,
         ..Key::default()
     };
-    let (Some((share, limit)), Some(quota)) = (key.limit(), PEER_QUOTAS.get_ptr_mut(quota as u32))
-    else {
+    let Some((share, limit)) = key.limit() else {
+        return 1;
+    };
+    let Some(quota) = PEER_QUOTAS.get_ptr_mut(quota as u32) else {
         return 1;
     };
     // SAFETY: an array's value. If two CPUs write at once, the container gets one entry more.

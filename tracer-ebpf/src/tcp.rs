@@ -158,14 +158,14 @@ impl Pass {
         match self {
             Self::First => {
                 // When full, the least recently used entry is removed: its second program ran long ago.
-                let _ = ALREADY_COUNTED.insert(key, 1, BPF_ANY as u64);
+                let _ = ALREADY_COUNTED.insert(&key, &1, BPF_ANY as u64);
                 // Makes the second program run in full, because it must remove this entry.
                 swap_handled(0);
                 true
             }
             // A map that is in use on this CPU also fails (`-EBUSY`, 5.11 to 6.6). In that case, the first program has
             // counted the event.
-            Self::Second => ALREADY_COUNTED.remove(key) == Err(ENOENT),
+            Self::Second => ALREADY_COUNTED.remove(&key) == Err(ENOENT),
         }
     }
 }

@@ -20,7 +20,7 @@ use tracer_common::{
 use crate::{
     conntrack,
     layout::*,
-    packet::{self, is_dns_port},
+    packet::{self, RawContext as _, is_dns_port},
     peer_sums,
     socket::SOCK_DGRAM,
     tcp::socket::owner,
@@ -115,14 +115,14 @@ fn pack(port: u16, peer: &Server) -> [u64; 3] {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn udp_leaves(skb: *mut __sk_buff) -> u64 {
-    parse::<true>(&SkBuffContext::new(skb)).unwrap_or_default()
+    parse::<true>(&SkBuffContext::of(skb)).unwrap_or_default()
 }
 
 /// A datagram arrives at its socket.
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn udp_arrives(skb: *mut __sk_buff) -> u64 {
-    parse::<false>(&SkBuffContext::new(skb)).unwrap_or_default()
+    parse::<false>(&SkBuffContext::of(skb)).unwrap_or_default()
 }
 
 #[inline(always)]
@@ -132,7 +132,7 @@ fn parse<const IS_SENT: bool>(ctx: &SkBuffContext) -> Option<u64> {
     }
     // Parsed again, because values that stay alive in the caller would multiply the verifier's paths through the DNS code.
     let carrier = packet::carrier::<IS_SENT>(ctx, |_| (), |_| ()).filter(|of| !of.over_tcp)?;
-    let skb = ctx.skb.skb;
+    let skb = ctx.raw();
     let sk = read_fast::<u64>(skb as u64, OFF_SK_BUFF_SK.load())?;
     let mut peer = Server {
         address: carrier.address(ctx, IS_SENT)?,

@@ -5,9 +5,13 @@
 //! arguments, and the caller continues with a single state for the result. These rules apply to a pointer argument:
 //! - The memory must be as large as its type, and every byte must be initialised.
 //! - The pointer may be null. This is the reason for null checks that no caller needs.
-//! - Before 6.2, it cannot be used as the key of a map.
+//! - Before 6.2, it cannot be used as the key of a map. `&{ key.field }` makes a copy on the stack.
 //! - Kernels before 5.12 accept no such pointers. On them, user space makes these functions static
 //!   (`tracer-collector/src/bpf/linkage.rs`).
+//!
+//! **Code that LLVM accepts and kernels refuse.** A function that is not inlined must have at most five arguments, also after
+//! LLVM has split its structures, and must return one word. `R6 !read_ok` usually means that the contents of a `None` are
+//! copied: use `?` or `let … else` at once, instead of keeping the `Option`.
 
 use core::{ffi::c_void, mem::MaybeUninit};
 
@@ -216,4 +220,28 @@ pub fn net_cookie(net: u64) -> Option<u64> {
     let inode = read::<u32>(net, OFF_NET_NS_INUM.load())?;
     let random = read::<u32>(net, OFF_NET_HASH_MIX.load())?;
     Some((inode as u64) << 32 | random as u64)
+}
+
+/// Adds at the same index of two arrays. False if the index is too large.
+#[inline(always)]
+pub fn add_to_both<const N: usize>(arrays: [&mut [u64; N]; 2], mut index: usize, n: u64) -> bool {
+    if index >= N {
+        return false;
+    }
+    // Checked again in assembly: LLVM may check one copy of a number and index with another, which the verifier does not follow.
+    // SAFETY: it leaves an index below `N` unchanged.
+    unsafe {
+        core::arch::asm!(
+            "if {index} < {length} goto +1",
+            "{index} = 0",
+            index = inout(reg) index,
+            length = const N,
+            options(pure, nomem, nostack),
+        );
+        core::hint::assert_unchecked(index < N);
+    }
+    let [one, other] = arrays;
+    add(&mut one[index], n);
+    add(&mut other[index], n);
+    true
 }

@@ -39,14 +39,14 @@ struct Record {
     object: String,
     /// `rustc --version`
     rustc: String,
-    /// Its version, and that of its LLVM.
+    /// Its version. It uses the compiler's LLVM.
     linker: String,
 }
 
 /// Builds the object again if its sources have changed since it was built. Only this needs an eBPF toolchain.
 pub fn ensure_current() -> Result<()> {
     if why_stale()?.is_some() {
-        let toolchain = setup::ensure(&[])?;
+        let toolchain = setup::ensure()?;
         // Before the build: somebody may save a source meanwhile.
         let inputs = inputs()?;
         let bytes = build(&toolchain)?;
@@ -74,14 +74,14 @@ pub fn require_current() -> Result<()> {
 /// Downloads all that [`verify_committed`] needs.
 pub fn download() -> Result<()> {
     // Cargo plans the build, including the standard library, and compiles nothing.
-    sh::quietly(cargo(&setup::ensure(&[])?)?.args(["--unit-graph", "-Zunstable-options"]))
+    sh::quietly(cargo(&setup::ensure()?)?.args(["--unit-graph", "-Zunstable-options"]))
 }
 
 /// Fails if the committed object is not what its sources make. The user's cache remembers a success, so this compiles only
 /// after the sources, the object or the toolchain have changed.
 pub fn verify_committed() -> Result<()> {
     require_current()?;
-    let toolchain = setup::ensure(&[])?;
+    let toolchain = setup::ensure()?;
     let recorded = record()?;
     let (rustc, linker) = versions(&toolchain)?;
     let checked = format!("{recorded:?}\n{rustc}\n{linker}\n");
@@ -112,7 +112,7 @@ pub fn verify_committed() -> Result<()> {
 /// Builds programs that log what they see, into a folder of their own: the committed object never logs. Gives the
 /// object's path.
 pub fn build_logging() -> Result<PathBuf> {
-    let toolchain = setup::ensure(&[])?;
+    let toolchain = setup::ensure()?;
     let bytes = compile(&toolchain, &["--features", "log"])?;
     let path = sh::target().join("ebpf-log.o");
     disk::write(&path, bytes)?;
@@ -197,9 +197,7 @@ fn target() -> PathBuf {
 }
 
 fn cargo(toolchain: &Toolchain) -> Result<Command> {
-    let compiler = &toolchain.compiler;
-    // Debian's compiler comes without cargo; ours can drive it.
-    let cargo = compiler.sibling("cargo").unwrap_or_else(sh::cargo_path);
+    let (compiler, cargo) = (&toolchain.compiler, sh::cargo_path());
     let mut flags: Vec<String> = FLAGS.iter().map(ToString::to_string).collect();
     flags.extend(machine_flags(toolchain)?);
     let mut command = Command::new(&cargo);
@@ -221,9 +219,7 @@ fn cargo(toolchain: &Toolchain) -> Result<Command> {
 
 /// Flags with paths of this machine. None of these paths gets into the object: rustc replaces them.
 fn machine_flags(toolchain: &Toolchain) -> Result<Vec<String>> {
-    let compiler = &toolchain.compiler;
-    let mut sysroot = Command::new(&compiler.rustc);
-    let sysroot = sh::output(sh::without_rustup(&mut sysroot).args(["--print", "sysroot"]))?;
+    let sysroot = toolchain.compiler.sysroot.display();
     let registry = sh::cargo_home()?.join("registry/src");
     let mut flags = vec![
         format!("--cfg=bpf_target_arch=\"{ARCH}\""),

@@ -177,7 +177,7 @@ unsafe extern "C" fn age(
     }
     if lookup.marks & Lookup::LATE == 0 {
         // If the map is full, the least recently used lookup is evicted, and a late answer to it counts as unmatched.
-        let _ = EXPIRED.insert(LookupKey { slot: 0, ..key }, ended(lookup), 0);
+        let _ = EXPIRED.insert(&LookupKey { slot: 0, ..key }, &ended(lookup), 0);
     }
     // A server answered with an error, and no other server answered after it.
     let outcome = if Outcome::is_error(lookup.outcome) {
@@ -208,7 +208,7 @@ const SAME_CALL_NS: u64 = 10_000_000;
 #[inline(always)]
 fn socket_error(key: &LookupKey, lookup: &Lookup) -> Option<SocketError> {
     // SAFETY: a map's value.
-    let error = unsafe { *SOCKET_ERRORS.get_ptr(key.socket)? };
+    let error = unsafe { *SOCKET_ERRORS.get_ptr(&{ key.socket })? };
     // A resolver that gets the error for one query gives up the other too, which it may have sent just after the error came.
     (lookup.started_ns != 0 && error.ktime_ns + SAME_CALL_NS > lookup.started_ns).then_some(error)
 }

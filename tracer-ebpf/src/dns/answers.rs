@@ -17,6 +17,7 @@ use crate::{
     conntrack, each,
     layout::DNS_TIMEOUT_NS,
     maps::{EXPIRED, LAST_ANSWER},
+    packet::RawContext as _,
     util::add,
 };
 
@@ -26,7 +27,7 @@ use crate::{
 pub extern "C" fn dns_take(skb: *mut __sk_buff, answer: *const Answer) -> u64 {
     // SAFETY: the caller passes a valid pointer, or null.
     if let Some(answer) = unsafe { answer.as_ref() } {
-        let _ = try_take(&SkBuffContext::new(skb), answer); // an unreadable packet is not an answer
+        let _ = try_take(&SkBuffContext::of(skb), answer); // an unreadable packet is not an answer
     }
     0
 }
@@ -35,7 +36,7 @@ pub extern "C" fn dns_take(skb: *mut __sk_buff, answer: *const Answer) -> u64 {
 fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
     let socket = Socket::of(ctx)?;
     count_arrived::<false>();
-    let packet = ctx.skb.skb as u64;
+    let packet = ctx.raw() as u64;
     let server = &answer.server;
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
@@ -69,7 +70,7 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
             } else if fits && lookup.marks & Lookup::LATE == 0 {
                 over = Some(lookup);
             } else if is_same && !fits {
-                dns_report(ctx.skb.skb, answer, lookup, now_ns, 1);
+                dns_report(ctx.raw(), answer, lookup, now_ns, 1);
             }
         }
         slot += 1;
@@ -79,11 +80,11 @@ fn try_take(ctx: &SkBuffContext, answer: &Answer) -> Option<()> {
         return late(&socket);
     }
     key.slot = 0;
-    if let Some(expired) = EXPIRED.get_ptr(key) {
+    if let Some(expired) = EXPIRED.get_ptr(&key) {
         // SAFETY: a map's value; torn reads of an evicted entry would make one answer unmatched.
         let expired = unsafe { *expired };
         let fits = answer.fits(expired.question_hash) && now_ns < expired.deadline_ns + LATE_NS;
-        if fits && EXPIRED.remove(key).is_ok() {
+        if fits && EXPIRED.remove(&key).is_ok() {
             return late(&socket);
         }
     }
@@ -111,9 +112,9 @@ pub fn accept(
     if !Outcome::is_error(answer.outcome) {
         dns_remember(key, lookup);
     }
-    dns_report(ctx.skb.skb, answer, lookup, now_ns, 0);
+    dns_report(ctx.raw(), answer, lookup, now_ns, 0);
     if each::is_on() {
-        dns_each(ctx.skb.skb, answer, lookup);
+        dns_each(ctx.raw(), answer, lookup);
     }
     // SAFETY: a per-CPU array's value; answers come in softirqs, which do not interrupt each other.
     let answered = unsafe { &mut *LAST_ANSWER.get_ptr_mut(0)? };

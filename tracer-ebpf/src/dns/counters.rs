@@ -17,7 +17,7 @@ use crate::{
 #[inline(always)]
 pub fn known_client(key: Key) -> Option<&'static mut Value> {
     // SAFETY: entries are removed only long after the end of their client.
-    DNS.get_ptr_mut(key).map(|value| unsafe { &mut *value })
+    DNS.get_ptr_mut(&key).map(|value| unsafe { &mut *value })
 }
 
 /// The counters of a client. If the map is full, the counters of the rest key.
@@ -30,8 +30,8 @@ pub fn client(key: Key, netns: u32) -> Option<&'static mut Value> {
     let zero = DNS_ZERO.get_ptr(0)?;
     // EEXIST is fine: another CPU has inserted the key first.
     // SAFETY: an array's value that nobody writes.
-    let _ = DNS.insert(key, unsafe { &*zero }, BPF_NOEXIST as u64);
-    let value = match DNS.get_ptr_mut(key) {
+    let _ = DNS.insert(&key, unsafe { &*zero }, BPF_NOEXIST as u64);
+    let value = match DNS.get_ptr_mut(&key) {
         Some(value) => {
             // SAFETY: as above.
             unsafe { (*value).netns = netns };
@@ -39,7 +39,7 @@ pub fn client(key: Key, netns: u32) -> Option<&'static mut Value> {
         }
         None => {
             ring::count_full(ClientMap::Dns);
-            DNS.get_ptr_mut(Key::default())?
+            DNS.get_ptr_mut(&Key::default())?
         }
     };
     // SAFETY: as above.

@@ -21,7 +21,7 @@ use crate::{
     layout::DNS_SLOW_NS,
     maps::{ANSWERED_LOOKUPS, LAST_ANSWER},
     peer, ring,
-    util::{add, hide_from_verifier, prefetch_at},
+    util::{add, add_to_both, hide_from_verifier, prefetch_at},
 };
 
 /// Ends the lookup of the previous answer on this CPU, which is now known not to have been dropped. `IS_SHORT`: the
@@ -74,12 +74,11 @@ fn end_plain(key: &LookupKey) -> Option<()> {
     let (value, node) = (known_client(lookup.key)?, node()?);
     if slot.release(taken_ns) {
         servers::count_answered(server, waited_ns);
-        // black_box: LLVM checks one register and indexes with another.
-        let outcome = black_box(outcome as usize);
-        if outcome < node.outcomes.len() {
-            add(&mut value.counts.outcomes[outcome], 1);
-            add(&mut node.outcomes[outcome], 1);
-        }
+        add_to_both(
+            [&mut value.counts.outcomes, &mut node.outcomes],
+            outcome as usize,
+            1,
+        );
         count_duration(value, node, waited_ns);
     }
     Some(())
@@ -327,35 +326,31 @@ fn try_end(key: &LookupKey, lookup: &Lookup, given: u64, now_ns: u64) -> Option<
 
     // Looked up only now, to save stack: when `dns_egress` calls this function, it may use only 128 bytes.
     let node = node()?;
-    // black_box: LLVM checks one register and indexes with another, which the verifier does not
-    // follow.
-    let outcome = black_box(facts as u8 as usize);
+    let outcome = facts as u8;
     // Computed again for each use, because verifiers before 6.8 follow paths on which two checks of one number contradict
     // each other.
     let cause = || black_box((facts >> 8) as u8 as usize);
-    if outcome < node.outcomes.len() {
-        add(&mut value.counts.outcomes[outcome], 1);
-        add(&mut node.outcomes[outcome], 1);
-    } else if outcome == ABANDONED as usize {
-        add(&mut value.counts.more_outcomes[0], 1);
-        add(&mut node.more_outcomes[0], 1);
-    } else {
-        add(&mut value.counts.more_outcomes[1], 1);
-        add(&mut node.more_outcomes[1], 1);
+    if !add_to_both(
+        [&mut value.counts.outcomes, &mut node.outcomes],
+        outcome as usize,
+        1,
+    ) {
+        let more = usize::from(outcome != ABANDONED);
+        add_to_both(
+            [&mut value.counts.more_outcomes, &mut node.more_outcomes],
+            more,
+            1,
+        );
     }
-    let slow = cause();
-    if facts & SLOW != 0 && slow < Cause::ALL.len() {
-        add(&mut value.counts.slow[slow], 1);
-        add(&mut node.slow[slow], 1);
+    if facts & SLOW != 0 {
+        add_to_both([&mut value.counts.slow, &mut node.slow], cause(), 1);
     }
     if facts & TRUNCATED != 0 {
         add(&mut value.counts.truncated, 1);
         add(&mut node.truncated, 1);
     }
-    let cause = cause();
-    if is_failure(facts as u8) && cause < Cause::ALL.len() {
-        add(&mut value.counts.causes[cause], 1);
-        add(&mut node.causes[cause], 1);
+    if is_failure(outcome) && add_to_both([&mut value.counts.causes, &mut node.causes], cause(), 1)
+    {
         peer::count_here(&peer, peers::Kind::Dns, 1, (facts >> 32) as u16 as u32);
     }
     if (facts as u8) < TIMEOUT {

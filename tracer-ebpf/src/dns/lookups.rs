@@ -29,7 +29,8 @@ use super::{
 use crate::{
     layout::*,
     maps::{EXPIRED, LOOKUP_ZERO, REFUSED_QUERY},
-    packet, ring,
+    packet::{self, RawContext as _},
+    ring,
     util::{add, read_fast, task_name},
 };
 
@@ -60,7 +61,7 @@ pub struct Query {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn dns_ask(skb: *mut __sk_buff, query: *const Query) -> u64 {
-    let ctx = &SkBuffContext::new(skb);
+    let ctx = &SkBuffContext::of(skb);
     // SAFETY: the caller passes a valid pointer, or null.
     if let Some(query) = unsafe { query.as_ref() }
         && let Some(socket) = Socket::of(ctx)
@@ -95,7 +96,7 @@ pub fn copy_question(ctx: &SkBuffContext, query: &Query, to: &mut [u8; QUESTION_
     let len = bounded_len(start, ctx.len());
     if len > 0 {
         // SAFETY: the field holds QUESTION_LEN bytes, and `len` is no more.
-        unsafe { bpf_skb_load_bytes(ctx.skb.skb.cast(), start, to.as_mut_ptr().cast(), len) };
+        unsafe { bpf_skb_load_bytes(ctx.raw().cast(), start, to.as_mut_ptr().cast(), len) };
     }
 }
 
@@ -104,7 +105,7 @@ pub fn copy_question(ctx: &SkBuffContext, query: &Query, to: &mut [u8; QUESTION_
 #[inline(never)]
 pub fn endpoint(ctx: &SkBuffContext, query: &Query, net_cookie: u64) -> u64 {
     // black_box: otherwise LLVM would make the caller read the packet's bounds and pass them as numbers.
-    let ctx = &SkBuffContext::new(black_box(ctx.skb.skb));
+    let ctx = &SkBuffContext::of(black_box(ctx.raw()));
     let Some(address) = packet::address(ctx, query.server.family, false) else {
         return 0;
     };
@@ -308,6 +309,8 @@ fn untracked(value: &mut Value) -> Option<LookupKey> {
 /// its own stack frame.
 #[inline(never)]
 pub fn asked_again(key: &LookupKey, question: u64, client: &Key, now_ns: u64) -> bool {
+    // black_box: LLVM would pass the fields of the key one by one, and kernels accept only five arguments.
+    let key = black_box(key);
     let question = AnsweredLookup::question(question, client);
     // SAFETY: an array's value. A torn read, like a place that another lookup has taken, only counts one lookup too many.
     find_answered(question, key.id).is_some_and(|answered| unsafe {
@@ -321,7 +324,7 @@ pub fn asked_again(key: &LookupKey, question: u64, client: &Key, now_ns: u64) ->
 fn has_expired(key: &LookupKey, question: u64) -> bool {
     let key = LookupKey { slot: 0, ..*key };
     EXPIRED
-        .get_ptr(key)
+        .get_ptr(&key)
         // SAFETY: a map's value. A torn read only counts one lookup too many.
         .is_some_and(|expired| unsafe { (*expired).question_hash == question })
 }

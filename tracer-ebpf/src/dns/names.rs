@@ -26,7 +26,7 @@ use super::{
 use crate::{
     layout::{OFF_TASK_TGID, STREAM_MESSAGES},
     maps::{MUTED, NAMES, NAMES_MISSED},
-    packet,
+    packet::{self, RawContext as _},
     util::{add, hide_from_verifier, read_fast},
 };
 
@@ -68,7 +68,7 @@ pub extern "C" fn dns_report(
 ) -> u64 {
     // SAFETY: the caller passes valid pointers, or null.
     if let (Some(answer), Some(lookup)) = (unsafe { answer.as_ref() }, unsafe { lookup.as_ref() }) {
-        let ctx = &SkBuffContext::new(skb);
+        let ctx = &SkBuffContext::of(skb);
         let _ = try_report(ctx, answer, lookup, now_ns, is_stray != 0); // not to be reported
     }
     0
@@ -302,7 +302,7 @@ fn write<const WORDS: usize, const HAS_MESSAGE: bool>(
             } else {
                 beyond_first + 1
             };
-            if bpf_skb_load_bytes(ctx.skb.skb.cast(), start, to.cast(), len) == 0 {
+            if bpf_skb_load_bytes(ctx.raw().cast(), start, to.cast(), len) == 0 {
                 (*head).records = answer.records.min(255) as u8;
             }
         } else {

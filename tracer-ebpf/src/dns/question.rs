@@ -11,6 +11,7 @@ use aya_ebpf::{
 use tracer_common::dns::{QUESTION_LEN, QUESTION_WORDS, QuestionWords};
 
 use super::message::HEADER;
+use crate::packet::RawContext as _;
 use crate::util::{has_shortcuts, hide_from_verifier};
 
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
@@ -20,7 +21,7 @@ const FNV_PRIME: u64 = 0x100_0000_01b3;
 #[inline(always)]
 pub fn question(ctx: &SkBuffContext, start: u32, has_question: bool) -> u64 {
     if has_question {
-        dns_question(ctx.skb.skb, start + HEADER, ctx.len())
+        dns_question(ctx.raw(), start + HEADER, ctx.len())
     } else {
         0
     }

@@ -27,7 +27,7 @@ use crate::{
     layout::{OFF_SK_BUFF_SK, OFF_SOCK_NET, OFF_TASK_TGID},
     maps::{SAMPLED, SAMPLED_IDS, SAMPLES, SAMPLING},
     node,
-    packet::{self, LENGTH_PREFIX},
+    packet::{self, LENGTH_PREFIX, RawContext as _},
     util::{add, hide_from_verifier, is_active, net_cookie, read_fast},
 };
 
@@ -53,10 +53,10 @@ pub fn report(ctx: &SkBuffContext, start: u32, flags: u8) {
 #[inline(always)]
 pub fn report_since(ctx: &SkBuffContext, start: u32, flags: u8, asked_at: u64) {
     if SAMPLING.get(0).is_some_and(|sampling| sampling.period != 0)
-        && let Some(sk) = read_fast(ctx.skb.skb as u64, OFF_SK_BUFF_SK.load())
+        && let Some(sk) = read_fast(ctx.raw() as u64, OFF_SK_BUFF_SK.load())
         && dns_is_wanted(sk, flags as u32, asked_at) != 0
     {
-        dns_sample(ctx.skb.skb, start, flags as u32);
+        dns_sample(ctx.raw(), start, flags as u32);
     }
 }
 
@@ -109,7 +109,7 @@ fn share(net_cookie: u64) -> Option<&'static mut Sampled> {
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn dns_sample(skb: *mut __sk_buff, start: u32, flags: u32) -> u64 {
-    let _ = try_sample(&SkBuffContext::new(skb), start, flags as u8); // not to be reported
+    let _ = try_sample(&SkBuffContext::of(skb), start, flags as u8); // not to be reported
     0
 }
 
@@ -201,7 +201,7 @@ fn query(ctx: &SkBuffContext, mut facts: u64, sampling: Sampling, period: &mut u
             beyond_first + 1
         };
         let question = (&raw mut (*record).question).cast();
-        bpf_skb_load_bytes(ctx.skb.skb.cast(), start, question, len);
+        bpf_skb_load_bytes(ctx.raw().cast(), start, question, len);
     }
     entry.submit(wakes(size_of::<Query>()));
     Some(())
@@ -240,7 +240,7 @@ unsafe fn ends(ctx: &SkBuffContext, source: *mut Server, destination: *mut Serve
         // SAFETY: an address has 16 bytes.
         unsafe {
             (*to).address = [0; 4];
-            bpf_skb_load_bytes(ctx.skb.skb.cast(), at, (&raw mut (*to).address).cast(), len);
+            bpf_skb_load_bytes(ctx.raw().cast(), at, (&raw mut (*to).address).cast(), len);
         }
     };
     let (family, header) = if first >> 4 == 4 {

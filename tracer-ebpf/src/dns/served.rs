@@ -1,6 +1,6 @@
 //! The server's side: queries that reach a socket on a DNS port, and how the server answers them.
 
-use core::hint::{black_box, cold_path};
+use core::hint::cold_path;
 
 use aya_ebpf::{
     EbpfContext as _,
@@ -31,7 +31,7 @@ use crate::{
     layout::{DNS_TIMEOUT_NS, JIFFY_NS},
     packet, ring,
     slots::write_note,
-    util::{add, has_shortcuts},
+    util::{add, add_to_both, has_shortcuts},
 };
 
 const EEXIST: i32 = -17;
@@ -239,12 +239,11 @@ pub fn end(
     if !remove() {
         return None;
     }
-    // black_box: LLVM checks one register and indexes with another.
-    let outcome = black_box(outcome as usize);
-    if outcome < Outcome::SERVED.len() {
-        add(&mut value.counts.served[outcome], copies);
-        add(&mut node.served[outcome], copies);
-    }
+    add_to_both(
+        [&mut value.counts.served, &mut node.served],
+        outcome as usize,
+        copies,
+    );
     Some(())
 }
 

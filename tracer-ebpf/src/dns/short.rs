@@ -27,7 +27,7 @@ use super::{
     slots::{SERVING, WAITING, publish},
     socket::{CGROUP, NAMESPACE, Socket},
 };
-use crate::{layout::DNS_TIMEOUT_NS, util::add};
+use crate::{layout::DNS_TIMEOUT_NS, packet::RawContext as _, util::add};
 
 /// The packet is for the general path.
 pub const NOT_SHORT: u64 = 0;
@@ -48,7 +48,7 @@ macro_rules! pass {
         pub extern "C" fn $name(skb: *mut __sk_buff, argument: *const $argument) -> u64 {
             // SAFETY: the caller passes a valid pointer, or null.
             let argument = unsafe { argument.as_ref() };
-            let done = argument.and_then(|argument| $body(&SkBuffContext::new(skb), argument));
+            let done = argument.and_then(|argument| $body(&SkBuffContext::of(skb), argument));
             done.unwrap_or(NOT_SHORT)
         }
     };

@@ -11,6 +11,7 @@ use crate::{
     layout::*,
     maps::SOCKETS,
     node,
+    packet::RawContext as _,
     socket::{SOCK_DGRAM, SOCK_STREAM},
     util::{net_cookie, read_direct, read_fast},
 };
@@ -103,7 +104,7 @@ impl Socket {
             if socket.is_new {
                 // The helper assigns a cookie on its first call.
                 // SAFETY: the helper takes the context.
-                socket.cookie = unsafe { bpf_get_socket_cookie(ctx.skb.skb.cast()) };
+                socket.cookie = unsafe { bpf_get_socket_cookie(ctx.raw().cast()) };
             }
         }
         Some(socket)
@@ -114,14 +115,11 @@ impl Socket {
     fn cached(ctx: &SkBuffContext) -> Option<Self> {
         // SAFETY: the verifier knows the context's fields; the helper takes the context.
         let (port, cookie) = unsafe {
-            let common = (*ctx.skb.skb).__bindgen_anon_2.sk;
+            let common = (*ctx.raw()).__bindgen_anon_2.sk;
             if common.is_null() {
                 return None;
             }
-            (
-                (*common).src_port,
-                bpf_get_socket_cookie(ctx.skb.skb.cast()),
-            )
+            ((*common).src_port, bpf_get_socket_cookie(ctx.raw().cast()))
         };
         let mut socket = Self {
             key: Key::default(),
@@ -187,7 +185,7 @@ fn try_identify(ctx: &SkBuffContext, socket: &mut Socket) -> Option<()> {
     }
     socket.key = Key {
         // SAFETY: the helper takes the context.
-        cgroup_id: unsafe { bpf_skb_cgroup_id(ctx.skb.skb) },
+        cgroup_id: unsafe { bpf_skb_cgroup_id(ctx.raw()) },
         net_cookie: net_cookie(net)?,
     };
     socket.netns = read_fast(net, OFF_NET_NS_INUM.load())?;

@@ -22,6 +22,6 @@ pub fn note(sk: u64) -> Option<()> {
     // The application may have read and cleared the error already. Assume the only common one.
     let error = if error == 0 { PORT_UNREACHABLE } else { error };
     SOCKET_ERRORS
-        .insert(socket, SocketError { ktime_ns, error }, 0)
+        .insert(&socket, &SocketError { ktime_ns, error }, 0)
         .ok()
 }

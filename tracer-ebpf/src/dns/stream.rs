@@ -13,7 +13,7 @@ use super::{
 use crate::{
     conntrack,
     layout::STREAM_MESSAGES,
-    packet::{self, Carrier, LENGTH_PREFIX},
+    packet::{self, Carrier, LENGTH_PREFIX, RawContext as _},
     util::is_active,
 };
 
@@ -27,11 +27,11 @@ pub fn on_egress(ctx: &SkBuffContext, carrier: &Carrier, query: &mut Query) {
     let mut messages = 0;
     while messages < STREAM_MESSAGES.load() && at != 0 {
         query.over_tcp = 0;
-        at = dns_read_query(ctx.skb.skb, at, query) as u32;
+        at = dns_read_query(ctx.raw(), at, query) as u32;
         if query.over_tcp != 0 {
             // Not in `dns_read_query`, which needs stack of its own.
             query.question = question(ctx, query.start, query.question != 0);
-            dns_ask(ctx.skb.skb, query);
+            dns_ask(ctx.raw(), query);
         }
         messages += 1;
     }
@@ -47,10 +47,10 @@ pub fn on_ingress(ctx: &SkBuffContext, carrier: &Carrier, answer: &mut Answer) {
     let mut messages = 0;
     while messages < STREAM_MESSAGES.load() && at != 0 {
         answer.over_tcp = 0;
-        at = dns_read_answer(ctx.skb.skb, at, answer) as u32;
+        at = dns_read_answer(ctx.raw(), at, answer) as u32;
         if answer.over_tcp != 0 {
             answer.question = question(ctx, answer.start, answer.has_question != 0);
-            dns_take(ctx.skb.skb, answer);
+            dns_take(ctx.raw(), answer);
         }
         messages += 1;
     }
@@ -71,14 +71,14 @@ extern "C" fn dns_read_query(skb: *mut __sk_buff, at: u32, query: *mut Query) ->
     let Some(query) = (unsafe { query.as_mut() }) else {
         return 0;
     };
-    try_query(&SkBuffContext::new(skb), at, query).unwrap_or_default()
+    try_query(&SkBuffContext::of(skb), at, query).unwrap_or_default()
 }
 
 #[inline(always)]
 fn try_query(ctx: &SkBuffContext, at: u32, query: &mut Query) -> Option<u64> {
     let mut carrier = packet::carrier::<true>(ctx, |_| (), |_| ())?;
     let (header, next) = message(ctx, &mut carrier, at, Header::is_query)?;
-    if !conntrack::original_destination(ctx.skb.skb as u64, carrier.family, &mut query.server) {
+    if !conntrack::original_destination(ctx.raw() as u64, carrier.family, &mut query.server) {
         query.server.port = carrier.destination_port;
         query.server.address = carrier.address(ctx, true)?;
         query.server.family = carrier.family;
@@ -100,7 +100,7 @@ extern "C" fn dns_read_answer(skb: *mut __sk_buff, at: u32, answer: *mut Answer)
     let Some(answer) = (unsafe { answer.as_mut() }) else {
         return 0;
     };
-    try_answer(&SkBuffContext::new(skb), at, answer).unwrap_or_default()
+    try_answer(&SkBuffContext::of(skb), at, answer).unwrap_or_default()
 }
 
 #[inline(always)]

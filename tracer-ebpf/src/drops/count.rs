@@ -37,7 +37,7 @@ use crate::{
     ports, quota, ring,
     sender::Sender,
     socket::{cgroup_id, is_datagram, is_whole},
-    util::{add, is_active, net_cookie, read, read_fast},
+    util::{add, is_active, net_cookie, read, read_fast, read_into},
 };
 
 const ETH_P_ARP: u16 = 0x0806;
@@ -393,7 +393,7 @@ fn try_owner(skb: u64, socket: u64, packet: &Packet, key: &mut Key) -> Option<u3
     };
     // The key of a pod's address has no namespace. Otherwise one pod could fill the map by sending to every other pod from
     // every address of the node.
-    if key.family == 0 || POD_ADDRESSES.get_ptr(key.address).is_none() {
+    if key.family == 0 || POD_ADDRESSES.get_ptr(&{ key.address }).is_none() {
         key.net_cookie = net_cookie(net)?;
     }
     if socket == 0 && packet.is_reply == 0 {
@@ -434,7 +434,7 @@ extern "C" fn drops_remember(packet: *const Packet) -> u64 {
         port: packet.destination_port,
         _pad: [0; 3],
     };
-    let _ = DNAT_BACKENDS.insert(key, behind, 0); // full: the least recently used goes
+    let _ = DNAT_BACKENDS.insert(&key, &behind, 0); // full: the least recently used goes
     0
 }
 
@@ -487,13 +487,13 @@ fn report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Value) -
 #[inline(always)]
 fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Value) -> Option<()> {
     // Unknown sources share one event a second, because a pod can forge any number.
-    let voice = if key.family != 0 && POD_ADDRESSES.get_ptr(key.address).is_none() {
+    let voice = if key.family != 0 && POD_ADDRESSES.get_ptr(&{ key.address }).is_none() {
         let rest = Key {
             reason: key.reason,
             ..Key::default()
         };
         // SAFETY: as above.
-        unsafe { &mut (*DROPS.get_ptr_mut(rest)?).event_second }
+        unsafe { &mut (*DROPS.get_ptr_mut(&rest)?).event_second }
     } else {
         &mut value.event_second
     };
@@ -502,8 +502,7 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
     let mut entry = ring::reserve::<Dropped>(Hook::Drops, now_ns, voice)?;
     let record = entry.as_mut_ptr();
     let dropped_in = net(skb).unwrap_or_default();
-    let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load())
-        .and_then(|device| read(device, OFF_NET_DEVICE_NAME.load()));
+    let device = read::<u64>(skb, OFF_SK_BUFF_DEV.load()).unwrap_or_default();
     // SAFETY: the ring reserved this memory; every field is written before it is submitted.
     unsafe {
         (*record).header = event::Header {
@@ -526,7 +525,7 @@ fn try_report(skb: u64, key: &Key, packet: &Packet, netns: u32, value: &mut Valu
         (*record).destination_port = packet.destination_port;
         (*record).protocol = packet.protocol;
         (*record).is_request = packet.is_request;
-        (*record).device = device.unwrap_or_default();
+        read_into(device, OFF_NET_DEVICE_NAME.load(), &mut (*record).device);
         (*record).client = packet.client;
         (*record).asked = packet.asked;
         (*record).client_port = packet.client_port;

@@ -21,20 +21,21 @@ pub fn counters(
             ..Value::default()
         };
         // EEXIST is fine: another CPU has inserted the key first.
-        let _ = DROPS.insert(key, fresh, BPF_NOEXIST as u64);
+        let _ = DROPS.insert(key, &fresh, BPF_NOEXIST as u64);
     }
-    let value = match DROPS.get_ptr_mut(key) {
-        Some(value) => value,
-        None => fallback_counters(key, netns)?,
-    };
+    existing(key).or_else(|| fallback_counters(key, netns))
+}
+
+#[inline(always)]
+fn existing(key: &Key) -> Option<&'static mut Value> {
     // SAFETY: entries are removed only long after the end of their owner.
-    Some(unsafe { &mut *value })
+    DROPS.get_ptr_mut(key).map(|value| unsafe { &mut *value })
 }
 
 /// The counters for a packet whose own key does not fit into the map: those of the namespace that it came from, else of
 /// the rest key. Not inlined: it needs its own stack frame.
 #[inline(never)]
-fn fallback_counters(key: &Key, netns: u32) -> Option<*mut Value> {
+fn fallback_counters(key: &Key, netns: u32) -> Option<&'static mut Value> {
     let mut fallback = Key {
         reason: key.reason,
         net_cookie: key.sender,
@@ -46,12 +47,12 @@ fn fallback_counters(key: &Key, netns: u32) -> Option<*mut Value> {
             ..Value::default()
         };
         // EEXIST is fine: the namespace already has counters.
-        let _ = DROPS.insert(fallback, fresh, BPF_NOEXIST as u64);
-        if let Some(value) = DROPS.get_ptr_mut(fallback) {
+        let _ = DROPS.insert(&fallback, &fresh, BPF_NOEXIST as u64);
+        if let Some(value) = existing(&fallback) {
             return Some(value);
         }
         fallback.net_cookie = 0;
     }
     ring::count_full(ClientMap::Drops);
-    DROPS.get_ptr_mut(fallback)
+    existing(&fallback)
 }

@@ -119,7 +119,7 @@ fn note_failed_solicitation(skb: u64, address: [u32; 4]) -> Option<()> {
     };
     // SAFETY: the helper has no precondition.
     let now_ns = unsafe { bpf_ktime_get_ns() };
-    let _ = FAILED_SOLICITATIONS.insert(target, now_ns, 0); // if full, evicts the least recently used entry
+    let _ = FAILED_SOLICITATIONS.insert(&target, &now_ns, 0); // if full, evicts the least recently used entry
     Some(())
 }
 
@@ -142,7 +142,7 @@ pub fn solicitation_failed(skb: u64, datagram: &Datagram) -> bool {
         };
         // SAFETY: a map's value.
         FAILED_SOLICITATIONS
-            .get_ptr(target)
+            .get_ptr(&target)
             .map(|last| unsafe { *last })
     };
     // SAFETY: the helper has no precondition.

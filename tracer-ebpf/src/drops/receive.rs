@@ -50,7 +50,7 @@ fn try_unreceived(sk: u64) -> Option<()> {
     };
     let Some(total) = receiver(&RECEIVE_DROPS, &key, netns) else {
         ring::count_full(ClientMap::ReceiveDrops);
-        let rest = RECEIVE_DROPS.get_ptr_mut(ReceiverKey::default())?;
+        let rest = RECEIVE_DROPS.get_ptr_mut(&ReceiverKey::default())?;
         // SAFETY: the rest key is never removed. It has no counters by port.
         add(unsafe { &mut (*rest).dropped }, 1);
         return Some(());
@@ -85,6 +85,6 @@ fn receiver(
         ..ReceiverValue::default()
     };
     // EEXIST is fine: another CPU has inserted the key first.
-    let _ = map.insert(key, fresh, BPF_NOEXIST as u64);
+    let _ = map.insert(key, &fresh, BPF_NOEXIST as u64);
     map.get_ptr_mut(key)
 }

@@ -75,7 +75,7 @@ extern "C" fn drops_at_destination(skb: u64) -> u64 {
 fn is_at_destination(skb: u64) -> Option<bool> {
     let destination = ip_of(skb)?.destination()?;
     // SAFETY: a map's value.
-    let owner = unsafe { *POD_ADDRESSES.get_ptr(destination)? };
+    let owner = unsafe { *POD_ADDRESSES.get_ptr(&destination)? };
     Some(owner == read::<u32>(net(skb)?, OFF_NET_NS_INUM.load())?)
 }
 

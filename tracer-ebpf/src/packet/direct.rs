@@ -3,8 +3,11 @@
 //! The hooks run for every packet of every socket on the node, so they must return early for packets that are not DNS. They
 //! read the ports by direct packet access, from the linear part of the packet.
 
+use core::ptr::NonNull;
+
 use aya_ebpf::{
-    bindings::__sk_buff, helpers::generated::bpf_skb_load_bytes, programs::SkBuffContext,
+    EbpfContext as _, bindings::__sk_buff, helpers::generated::bpf_skb_load_bytes,
+    programs::SkBuffContext,
 };
 use tracer_common::{AF_INET, AF_INET6};
 
@@ -22,6 +25,26 @@ const UDP_HEADER: u32 = 8;
 const TCP_HEADER: usize = 20;
 /// The size of the length field that precedes each DNS message on a TCP connection.
 pub const LENGTH_PREFIX: u32 = 2;
+
+/// Converts between aya's context and the kernel's pointer, because a global function can take only the pointer.
+pub trait RawContext {
+    /// `skb` must be the program's own context.
+    fn of(skb: *mut __sk_buff) -> Self;
+    fn raw(&self) -> *mut __sk_buff;
+}
+
+impl RawContext for SkBuffContext {
+    #[inline(always)]
+    fn of(skb: *mut __sk_buff) -> Self {
+        // SAFETY: the verifier accepts only the program's context for such an argument, and that is never null.
+        Self::new(unsafe { NonNull::new_unchecked(skb) })
+    }
+
+    #[inline(always)]
+    fn raw(&self) -> *mut __sk_buff {
+        self.as_ptr().cast()
+    }
+}
 
 /// The data of a TCP segment.
 #[derive(Clone, Copy, Default)]
@@ -57,7 +80,7 @@ impl Carrier {
 /// The source or destination address of a packet of this family, network byte order; IPv4 in the first word.
 #[inline(always)]
 pub fn address(ctx: &SkBuffContext, family: u16, destination: bool) -> Option<[u32; 4]> {
-    let skb: *mut __sk_buff = ctx.skb.skb;
+    let skb: *mut __sk_buff = ctx.raw();
     // SAFETY: the verifier knows the context's fields.
     let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
     // `carrier` has already found the header in the linear part, but the verifier needs the check here too.
@@ -85,14 +108,14 @@ pub fn load<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Option<T> {
     let mut numbers = T::default();
     let (to, len) = ((&raw mut numbers).cast(), size_of::<T>() as u32);
     // SAFETY: `numbers` holds `len` bytes, and any bytes are valid numbers.
-    let ret = unsafe { bpf_skb_load_bytes(ctx.skb.skb.cast(), offset, to, len) };
+    let ret = unsafe { bpf_skb_load_bytes(ctx.raw().cast(), offset, to, len) };
     (ret == 0).then_some(numbers)
 }
 
 /// As [`load`], but faster if the bytes are in the linear part, which is the usual case.
 #[inline(always)]
 pub fn load_linear<T: Copy + Default>(ctx: &SkBuffContext, offset: u32) -> Option<T> {
-    let skb: *mut __sk_buff = ctx.skb.skb;
+    let skb: *mut __sk_buff = ctx.raw();
     // SAFETY: the verifier knows the context's fields.
     let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
     // No header is longer than the mask allows. The verifier needs the mask, and `black_box` keeps LLVM from removing it.
@@ -122,7 +145,7 @@ pub fn carrier<const TO_SERVER: bool>(
     on_control: impl FnOnce(u8),
     on_segment: impl FnOnce(Segment),
 ) -> Option<Carrier> {
-    let skb: *mut __sk_buff = ctx.skb.skb;
+    let skb: *mut __sk_buff = ctx.raw();
     // SAFETY: the verifier knows the context's fields; data begins with the IP header.
     let (start, end) = unsafe { ((*skb).data as usize, (*skb).data_end as usize) };
     // 20 bytes is the shorter of the two IP headers. (With a check for only one byte, LLVM would turn `+ 1 >` into `>=`,

@@ -31,7 +31,7 @@ pub fn of(sk: u64) -> Option<&'static mut Connecting> {
     }
     // SAFETY: a map's value that only this socket's programs write.
     CONNECTING
-        .get_ptr_mut(sk)
+        .get_ptr_mut(&sk)
         .map(|attempt| unsafe { &mut *attempt })
 }
 
@@ -45,7 +45,7 @@ pub fn insert(sk: u64, attempt: &Connecting) -> Option<()> {
         return Some(());
     }
     if !quota::is_empty(Share::Connecting)
-        && let Some(there) = CONNECTING.get_ptr_mut(sk)
+        && let Some(there) = CONNECTING.get_ptr_mut(&sk)
     {
         // SAFETY: as in `of`.
         quota::release(unsafe { there.replace(*attempt) }.quota, Share::Connecting);
@@ -56,7 +56,7 @@ pub fn insert(sk: u64, attempt: &Connecting) -> Option<()> {
     if unsafe { compare_exchange(&raw mut slot.socket, 0, sk) } == 0 {
         slot.connecting = *attempt;
     } else if quota::may_acquire(attempt.quota, Share::Connecting)
-        && CONNECTING.insert(sk, attempt, BPF_NOEXIST as u64).is_ok()
+        && CONNECTING.insert(&sk, attempt, BPF_NOEXIST as u64).is_ok()
     {
         quota::acquire(attempt.quota, Share::Connecting);
     } else {
@@ -78,10 +78,10 @@ pub fn take(sk: u64, to: &mut Connecting) -> Option<bool> {
         if unsafe { compare_exchange(&raw mut slot.socket, sk, 0) } != sk {
             return None;
         }
-    } else if let Some(entry) = CONNECTING.get_ptr(sk) {
+    } else if let Some(entry) = CONNECTING.get_ptr(&sk) {
         // SAFETY: a map's value; entries outlive the program's RCU section.
         *to = unsafe { *entry };
-        CONNECTING.remove(sk).ok()?;
+        CONNECTING.remove(&sk).ok()?;
         quota::release(to.quota, Share::Connecting);
     } else {
         return Some(false);

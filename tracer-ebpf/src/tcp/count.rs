@@ -25,7 +25,7 @@ use crate::{
     log::log,
     maps::{ATTEMPTS, DESTINATIONS},
     peer, quota,
-    util::{add, read_fast},
+    util::{add, add_to_both, read_fast},
 };
 
 /// How long a client must have waited before its timeout counts against the destination. Nanoseconds.
@@ -51,11 +51,11 @@ fn count_result(key: &Key, netns: u32, outcome: Outcome) -> Option<&'static mut 
     log!("connect ended: outcome {}, netns {}", outcome as u8, netns);
     let value = client(key, netns)?;
     let node = node()?;
-    let index = core::hint::black_box(outcome as usize);
-    if index < node.results.len() {
-        add(&mut value.counts.results[index], 1);
-        add(&mut node.results[index], 1);
-    }
+    add_to_both(
+        [&mut value.counts.results, &mut node.results],
+        outcome as usize,
+        1,
+    );
     Some(value)
 }
 
@@ -108,16 +108,7 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
             &raw const to,
             connecting.started_ns,
         ));
-        peer::count(
-            &peers::Key {
-                address: ends.destination,
-                family: ends.family,
-                kind: Kind::Connect as u16,
-            },
-            Kind::Connect,
-            1,
-            place(&key),
-        );
+        count_for_peer(&ends, place(&key));
         // A destination that other clients reach does not count as unreachable.
         if !is_impatient(outcome, connecting) && end.context.others_connect == 0 {
             failed(&key, &to, value, is_redirected);
@@ -130,6 +121,17 @@ fn try_ended(sk: u64, outcome: Outcome, connecting: &Connecting) -> Option<()> {
         follow_up::tcp_await_fallback(sk, key.net_cookie, port, connecting, worked_ns);
     }
     None
+}
+
+/// Not inlined: it needs its own stack frame.
+#[inline(never)]
+fn count_for_peer(ends: &Ends, client: u32) -> u64 {
+    let peer = peers::Key {
+        address: ends.destination,
+        family: ends.family,
+        kind: Kind::Connect as u16,
+    };
+    peer::count(&peer, Kind::Connect, 1, client)
 }
 
 /// True if the client gave up before a distant server could have answered. The attempt then does not count against the
@@ -147,7 +149,7 @@ fn is_impatient(outcome: Outcome, connecting: &Connecting) -> bool {
 #[inline(never)]
 fn answered(ends: &Ends, net_cookie: u64) -> u64 {
     let destination = destination(ends, net_cookie);
-    if let Some(value) = DESTINATIONS.get_ptr_mut(destination) {
+    if let Some(value) = DESTINATIONS.get_ptr_mut(&destination) {
         // SAFETY: entries are removed only long after their last failure.
         add(unsafe { &mut (*value).answered }, 1);
     }
@@ -200,7 +202,7 @@ fn try_failed(client: &Key, to: &Destination, value: &mut Value, is_redirected: 
     };
     let attempts = (&ATTEMPTS, ClientMap::Attempts);
     quota::enter(attempts, &key, &fresh, mine, Share::Attempts);
-    match ATTEMPTS.get_ptr_mut(key) {
+    match ATTEMPTS.get_ptr_mut(&key) {
         // SAFETY: as above.
         Some(attempts) => add(unsafe { &mut (*attempts).failed }, 1),
         None => return untracked(value),

@@ -39,7 +39,7 @@ fn new_client(key: &Key, netns: u32) -> Option<&'static mut Value> {
         }
         None => {
             ring::count_full(ClientMap::Tcp);
-            TCP.get_ptr_mut(Key::default())?
+            TCP.get_ptr_mut(&Key::default())?
         }
     };
     // SAFETY: as above.

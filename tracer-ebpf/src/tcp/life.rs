@@ -129,12 +129,14 @@ fn note_read(sk: u64, is_unread: bool) -> bool {
 #[unsafe(no_mangle)]
 #[inline(never)]
 pub extern "C" fn tcp_pauses(sk: u64) -> u64 {
+    let mut pauses = Pauses::default();
+    let _ = read_pauses(sk, &mut pauses); // unknown pauses stay 0
     // SAFETY: it has no padding.
-    unsafe { core::mem::transmute(pauses(sk).unwrap_or_default()) }
+    unsafe { core::mem::transmute(pauses) }
 }
 
 #[inline(always)]
-fn pauses(sk: u64) -> Option<Pauses> {
+fn read_pauses(sk: u64, pauses: &mut Pauses) -> Option<()> {
     if !has_fields()
         || OFF_TCP_SOCK_LAST_ACKED.load() == ABSENT
         || OFF_TCP_SOCK_FIRST_SENT.load() == ABSENT
@@ -148,7 +150,6 @@ fn pauses(sk: u64) -> Option<Pauses> {
     // The ages of the other end's last packet and of its last data.
     let heard_ms = age_ms(sk, OFF_TCP_SOCK_LAST_ACKED.load())?;
     let data_ms = age_ms(sk, OFF_ICSK_LAST_RECEIVED.load())?;
-    let mut pauses = Pauses::default();
     let state = read::<u8>(sk, OFF_SOCK_STATE.load())? as u32;
     if matches!(state, CLOSE_WAIT | LAST_ACK) {
         let note = Topic::Crossed.read(sk, read(sk, OFF_INET_SOCK_SPORT.load())?);
@@ -161,5 +162,5 @@ fn pauses(sk: u64) -> Option<Pauses> {
         let request_ms = ((now_ns / 1000).saturating_sub(sent_us) / 1000) as u32;
         pauses.idle_ms = heard_ms.min(data_ms).saturating_sub(request_ms) + 1;
     }
-    Some(pauses)
+    Some(())
 }

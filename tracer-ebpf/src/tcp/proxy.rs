@@ -60,7 +60,7 @@ fn is_redirected(sk: u64, ends: &Ends) -> Option<bool> {
     let destination = ends.destination;
     // SAFETY: a map's value.
     let owner = POD_ADDRESSES
-        .get_ptr(destination)
+        .get_ptr(&destination)
         .map(|inode| unsafe { *inode });
     // On the host, a Service's backend may be the host itself.
     Some(owner != Some(netns) && !is_host(net))

@@ -143,7 +143,7 @@ pub fn redirected(ends: &Ends, since_ns: u64, to: &mut Destination) -> u64 {
         asked_port: ends.destination_port,
         _pad: 0,
     };
-    let Some(backend) = DNAT_BACKENDS.get_ptr(key) else {
+    let Some(backend) = DNAT_BACKENDS.get_ptr(&key) else {
         return 0;
     };
     // SAFETY: a map's value; the helper has no precondition.
@@ -283,7 +283,7 @@ fn try_send_record(
     let value = unsafe {
         &mut *TCP
             .get_ptr_mut(key)
-            .or_else(|| TCP.get_ptr_mut(Key::default()))?
+            .or_else(|| TCP.get_ptr_mut(&Key::default()))?
     };
     let mut entry = ring::reserve::<Failure>(Hook::Tcp, now_ns, &mut value.event_second)?;
     let record = entry.as_mut_ptr();

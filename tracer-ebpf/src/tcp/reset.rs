@@ -78,7 +78,7 @@ fn note(sk: u64, skb: u64, reason: u32) -> Option<()> {
         ktime_ns: unsafe { bpf_ktime_get_ns() },
         reason: reason as u64,
     };
-    let _ = RESETS_SENT.insert(to, sent, 0); // if full, evicts the least recently used entry
+    let _ = RESETS_SENT.insert(&to, &sent, 0); // if full, evicts the least recently used entry
     Some(())
 }
 
@@ -99,7 +99,7 @@ pub fn reason_for(ends: &Ends) -> u64 {
         address: ends.source,
         port: ends.source_port as u32,
     };
-    let Some(sent) = RESETS_SENT.get_ptr(to) else {
+    let Some(sent) = RESETS_SENT.get_ptr(&to) else {
         return 0;
     };
     // SAFETY: a map's value; the helper has no precondition.

@@ -36,7 +36,7 @@ pub fn watch(sk: u64, place: u32) -> u64 {
         ..Connection::default()
     };
     if !quota::may_acquire(place, Share::Connections)
-        || CONNECTIONS.insert(sk, connection, 0).is_err()
+        || CONNECTIONS.insert(&sk, &connection, 0).is_err()
     {
         ring::count_full(ClientMap::Connections);
     } else {
@@ -48,11 +48,11 @@ pub fn watch(sk: u64, place: u32) -> u64 {
 /// Stops watching a connection, if it is watched. Not inlined: it needs its own stack frame.
 #[inline(never)]
 pub fn stop_watching(sk: u64) -> u64 {
-    if let Some(connection) = CONNECTIONS.get_ptr(sk) {
+    if let Some(connection) = CONNECTIONS.get_ptr(&sk) {
         // SAFETY: a map's value.
         let place = unsafe { (*connection).quota };
         // Only the program that removes it releases its quota.
-        if CONNECTIONS.remove(sk).is_ok() {
+        if CONNECTIONS.remove(&sk).is_ok() {
             quota::release(place, Share::Connections);
         }
     }
@@ -113,7 +113,7 @@ pub fn age() {
 /// Checks one connection to such a port.
 #[inline(always)]
 pub fn age_one(sk: u64) {
-    if let Some(connection) = CONNECTIONS.get_ptr_mut(sk) {
+    if let Some(connection) = CONNECTIONS.get_ptr_mut(&sk) {
         // SAFETY: a map's value; only the ageing program writes these fields.
         let _ = try_check(sk, unsafe { &mut *connection }); // the socket is going away
     }

@@ -8,9 +8,9 @@ use std::{
     time::Instant,
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, ensure};
 
-use super::llvm::Llvm;
+use super::Compiler;
 use crate::sh;
 
 const VERSION: &str = "0.13.0";
@@ -18,43 +18,24 @@ const VERSION: &str = "0.13.0";
 /// Names a bpf-linker of the user's own, where none can be built.
 const OVERRIDE: &str = "TRACER_BPF_LINKER";
 
-/// A linker that runs and reads what a compiler with this LLVM writes.
-pub fn find(at_least: u32) -> Option<PathBuf> {
+/// A linker that reads what this compiler writes. It is built against the compiler's own LLVM, because distributions seldom
+/// have one that is as new.
+pub fn ensure(compiler: &Compiler) -> Result<PathBuf> {
     if let Some(own) = env::var_os(OVERRIDE) {
-        return Some(PathBuf::from(own));
+        // rustc's message would not show where the name comes from.
+        ensure!(
+            Path::new(&own).is_file(),
+            "{OVERRIDE} names {}, which is no file",
+            own.display()
+        );
+        return Ok(own.into());
     }
-    let mut cached: Vec<(u32, PathBuf)> = fs::read_dir(cache().ok()?)
-        .ok()?
-        .filter_map(|entry| {
-            let entry = entry.ok()?;
-            let llvm = llvm_of(&entry.file_name().to_string_lossy())?;
-            Some((llvm, entry.path().join("bin/bpf-linker")))
-        })
-        .filter(|(llvm, _)| *llvm >= at_least)
-        .collect();
-    cached.sort();
-    // One whose LLVM was removed or upgraded since does not run.
-    cached
-        .into_iter()
-        .map(|(_, linker)| linker)
-        .find(|linker| runs(linker).is_ok())
-}
-
-/// A linker that the user names must exist: rustc's message would not show where the name comes from.
-pub fn check_override() -> Result<()> {
-    match env::var_os(OVERRIDE) {
-        Some(own) if !Path::new(&own).is_file() => {
-            bail!("{OVERRIDE} names {}, which is no file", own.display())
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Builds the linker, or waits for another xtask that does.
-pub fn install(llvm: &Llvm) -> Result<PathBuf> {
     let cache = cache()?;
-    let folder = cache.join(folder_name(llvm));
+    let folder = cache.join(format!("bpf-linker-{VERSION}-rustc-{}", compiler.release));
     let linker = folder.join("bin/bpf-linker");
+    if runs(&linker).is_ok() {
+        return Ok(linker);
+    }
     fs::create_dir_all(&cache).with_context(|| format!("failed to make {}", cache.display()))?;
     let lock_path = cache.join("bpf-linker.lock");
     let lock = fs::File::create(&lock_path)
@@ -75,19 +56,20 @@ pub fn install(llvm: &Llvm) -> Result<PathBuf> {
     }
 
     sh::step(format!(
-        "building bpf-linker {VERSION} for LLVM {}.{} into {} (about a minute, once)",
-        llvm.major,
-        llvm.minor,
+        "building bpf-linker {VERSION} into {} (about a minute, once)",
         folder.display()
     ));
     let start = Instant::now();
     // An interrupted build leaves this folder, and the next one goes on in it; what is in the
     // final place is always complete.
     let partial = folder.with_added_extension("partial");
-    if let Err(error) = build(llvm, &partial) {
+    if let Err(error) = build(compiler, &partial) {
         // Nothing to go on from: a damaged folder must not fail every later build too.
         drop(fs::remove_dir_all(&partial));
-        return Err(error);
+        return Err(error.context(format!(
+            "get a bpf-linker for LLVM {} from https://github.com/aya-rs/bpf-linker/releases, and name it in {OVERRIDE}",
+            compiler.llvm
+        )));
     }
     fs::remove_dir_all(partial.join("target")).context("failed to tidy up the linker's build")?;
     if folder.exists() {
@@ -104,28 +86,26 @@ pub fn install(llvm: &Llvm) -> Result<PathBuf> {
     Ok(linker)
 }
 
-/// What to do where no LLVM fits.
-pub fn advice(at_least: u32) -> String {
-    format!(
-        "bpf-linker needs LLVM {at_least} or newer with headers: install llvm-{at_least}-dev \
-         (https://apt.llvm.org has it for Debian and Ubuntu), or put a bpf-linker from \
-         https://github.com/aya-rs/bpf-linker/releases somewhere and name it in {OVERRIDE}"
-    )
-}
-
-fn build(llvm: &Llvm, into: &Path) -> Result<()> {
+fn build(compiler: &Compiler, into: &Path) -> Result<()> {
+    let library = compiler
+        .llvm_library()
+        .context("this compiler has no shared library of LLVM")?;
+    let flags = format!(
+        "-Clink-arg={}\x1f-Clink-arg=-Wl,-rpath,{}",
+        library.display(),
+        library.with_file_name("").display()
+    );
     let mut install = sh::cargo();
     install
         .args(["install", "--locked", "--force"])
         .arg(format!("bpf-linker@{VERSION}"))
         .args(["--no-default-features", "--features"])
-        .arg(format!("llvm-{}", llvm.major))
+        .arg(format!("llvm-{},no-llvm-linking", compiler.llvm))
         .arg("--root")
         .arg(into)
         .arg("--target-dir")
         .arg(into.join("target"))
-        .env(llvm.prefix_variable, &llvm.prefix)
-        .env("LLVM_PREFIX", &llvm.prefix)
+        .env("CARGO_ENCODED_RUSTFLAGS", flags)
         // LLVM does the linker's work, and is optimised already; the build takes 36 s instead of
         // 60 without optimisation of its shell.
         .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0")
@@ -138,26 +118,14 @@ fn build(llvm: &Llvm, into: &Path) -> Result<()> {
     runs(&into.join("bin/bpf-linker"))
 }
 
+/// Fails for a linker whose compiler was removed since.
 fn runs(linker: &Path) -> Result<()> {
-    let mut ask = Command::new(linker);
-    let version = sh::output(sh::without_rustup(&mut ask).arg("--version"))?;
-    if !version.contains(VERSION) {
-        bail!("{} is {version}, not {VERSION}", linker.display());
-    }
-    Ok(())
+    version(linker).map(drop)
 }
 
-/// What a linker is, as far as it decides what the object looks like: the folder of one that we built is named after
-/// its LLVM, which another one does not show.
+/// The output of `--version`.
 pub fn version(linker: &Path) -> Result<String> {
-    let folder = linker.ancestors().nth(2).and_then(Path::file_name);
-    match folder.map(|name| name.to_string_lossy()) {
-        Some(name) if llvm_of(&name).is_some() => Ok(name.into_owned()),
-        _ => {
-            let mut ask = Command::new(linker);
-            sh::output(sh::without_rustup(&mut ask).arg("--version"))
-        }
-    }
+    sh::output(sh::without_rustup(&mut Command::new(linker)).arg("--version"))
 }
 
 /// What is built or fetched once for all clones.
@@ -168,42 +136,4 @@ pub fn cache() -> Result<PathBuf> {
         .or_else(|| Some(PathBuf::from(env::var_os("HOME")?).join(".cache")))
         .context("neither XDG_CACHE_HOME nor HOME is set; set one, for the linker's cache")?;
     Ok(base.join("tracer"))
-}
-
-fn folder_name(llvm: &Llvm) -> String {
-    format!("bpf-linker-{VERSION}-llvm-{}.{}", llvm.major, llvm.minor)
-}
-
-/// The major version of the LLVM that a cached linker was built for, from its folder's name.
-fn llvm_of(folder: &str) -> Option<u32> {
-    let (major, minor) = folder
-        .strip_prefix("bpf-linker-")?
-        .strip_prefix(VERSION)?
-        .strip_prefix("-llvm-")?
-        .split_once('.')?;
-    minor.parse::<u32>().ok()?;
-    major.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_complete_linkers_of_this_version_are_taken() {
-        let llvm = Llvm {
-            major: 22,
-            minor: 1,
-            prefix: PathBuf::new(),
-            prefix_variable: "",
-        };
-        assert_eq!(llvm_of(&folder_name(&llvm)), Some(22));
-        assert_eq!(llvm_of("bpf-linker-0.13.0-llvm-22.1.partial"), None);
-        assert_eq!(llvm_of("bpf-linker-0.12.0-llvm-22.1"), None);
-        assert_eq!(llvm_of("bpf-linker.lock"), None);
-        let linker = PathBuf::from("/cache")
-            .join(folder_name(&llvm))
-            .join("bin/bpf-linker");
-        assert_eq!(version(&linker).unwrap(), "bpf-linker-0.13.0-llvm-22.1");
-    }
 }

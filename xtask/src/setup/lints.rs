@@ -1,8 +1,6 @@
 //! What formats and lints: components of a toolchain that rustup's smallest profile lacks.
 
-use std::process::Command;
-
-use anyhow::{Result, bail, ensure};
+use anyhow::Result;
 
 use super::rustc;
 use crate::sh;
@@ -16,25 +14,7 @@ pub fn ensure() -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
-    let names = missing.join(" ");
-    let Some(rustup) = sh::which("rustup") else {
-        bail!("{names}: missing; install the distribution's packages of these names");
-    };
-    sh::step(format!(
-        "adding what formats and lints: rustup component add {names}"
-    ));
-    ensure!(
-        rustc::server_answers(&rustup),
-        "{names}: missing, and rustup's server cannot be reached; run `rustup component add {names}` where it can"
-    );
-    let mut add = Command::new(rustup);
-    // For the toolchain that runs this, which rustup names in the environment.
-    add.args(["component", "add"])
-        .args(&missing)
-        .current_dir(sh::root());
-    let status = sh::status_within(&mut add, rustc::DOWNLOAD_LIMIT)?;
-    ensure!(status.success(), "`{}` failed ({status})", sh::shown(&add));
-    Ok(())
+    rustc::add_components(&missing)
 }
 
 fn missing() -> Vec<&'static str> {

@@ -80,6 +80,6 @@ fn install_compiler() -> Result<()> {
 }
 
 fn folder(arch: Arch, compiler: &Compiler) -> Result<PathBuf> {
-    let name = format!("rust-std-{}-{arch}", compiler.version.release);
+    let name = format!("rust-std-{}-{arch}", compiler.release);
     Ok(unpacked::cache()?.join(name))
 }

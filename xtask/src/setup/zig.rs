@@ -5,10 +5,7 @@ use std::{path::PathBuf, process::Command};
 
 use anyhow::{Context as _, Result};
 
-use super::{
-    cross,
-    rustc::{self, Compiler},
-};
+use super::{cross, rustc::Compiler};
 use crate::{arch::Arch, disk, sh};
 
 /// The frameworks of macOS that the plugin uses, to read the system's certificates.
@@ -41,11 +38,7 @@ impl Zig {
         if !cross::has_std(target)?
             && let Err(error) = cross::add_std(target)
         {
-            let compiler = rustc::find(rustc::OLDEST).into_iter().next();
-            from_sources =
-                Some(compiler.with_context(|| {
-                    format!("{error:#}; or run `rustup component add rust-src`")
-                })?);
+            from_sources = Some(Compiler::with_sources().with_context(|| format!("{error:#}"))?);
             sh::step(format!("{error:#}; using the library's sources instead"));
         }
         Ok(Self {
@@ -62,10 +55,7 @@ impl Zig {
         if let Some(compiler) = &self.from_sources {
             sh::without_rustup(&mut cargo)
                 .arg("-Zbuild-std")
-                .env(
-                    "CARGO",
-                    compiler.sibling("cargo").unwrap_or_else(sh::cargo_path),
-                )
+                .env("CARGO", sh::cargo_path())
                 .env("RUSTC", &compiler.rustc)
                 .env("RUSTC_BOOTSTRAP", "1");
         }
