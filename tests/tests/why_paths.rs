@@ -80,8 +80,7 @@ fn a_path_that_has_become_slow_is_a_warning() {
     });
 }
 
-/// The kernel keeps a connection's last round-trip time however long it is idle. Half of the calls wait for their first
-/// acknowledgement whenever the agent looks.
+/// An idle connection keeps its last round-trip time. Whenever the agent looks, half of the calls still wait for their first ACK.
 #[test]
 fn idle_connections_of_a_pool_do_not_hide_a_delay() {
     const DELAY: f64 = 0.5;
@@ -101,7 +100,7 @@ fn idle_connections_of_a_pool_do_not_hide_a_delay() {
                 .cloned()
                 .unwrap_or_default()
         };
-        // For two seconds, the times of these calls still count.
+        // Wait until these calls' round-trip times are too old to count.
         eventually(4 * LONG, || {
             let flow = server_flow();
             ensure(flow["idle_seconds"].as_f64() >= Some(3.0), || {

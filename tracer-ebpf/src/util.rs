@@ -9,9 +9,11 @@
 //! - Kernels before 5.12 accept no such pointers. On them, user space makes these functions static
 //!   (`tracer-collector/src/bpf/linkage.rs`).
 //!
-//! **Code that LLVM accepts and kernels refuse.** A function that is not inlined must have at most five arguments, also after
-//! LLVM has split its structures, and must return one word. `R6 !read_ok` usually means that the contents of a `None` are
-//! copied: use `?` or `let … else` at once, instead of keeping the `Option`.
+//! **Code that LLVM writes and kernels refuse:**
+//! - A function that is not inlined has more than five arguments, perhaps because LLVM has split a structure.
+//! - Such a function returns more than one word.
+//! - LLVM copies the undefined contents of a `None` (`R6 !read_ok`). Unwrap the `Option` at once with `?` or `let … else`.
+//! - LLVM loads an index again after its check. [`add_to_both`] prevents that.
 
 use core::{ffi::c_void, mem::MaybeUninit};
 

@@ -73,7 +73,7 @@ impl Case<'_> {
         )
     }
 
-    /// Delays all packets to a pod, by a relay on the node. A node can have only one.
+    /// Delays all packets to a pod, through a relay on the node. Call it at most once per node.
     pub fn delay(&self, to: &Host, seconds: f64) -> (Rules, Reaped) {
         self.node
             .ip_batch("tuntap add delay mode tap\nlink set delay up");

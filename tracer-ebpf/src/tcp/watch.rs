@@ -1,6 +1,6 @@
 //! Looks at the open connections once a second: adds their figures to their flows, and reports those that have stalled.
 
-use aya_ebpf::{macros::raw_tracepoint, programs::RawTracePointContext};
+use aya_ebpf::{helpers::bpf_ktime_get_ns, macros::raw_tracepoint, programs::RawTracePointContext};
 use tracer_common::{
     exchange::{
         EXCHANGES, flag,
@@ -38,9 +38,8 @@ const PAUSE_MS: core::ops::Range<u32> = 50..5_000;
 const WAITING_MS: u32 = 1_000;
 /// A stall is reported again after this time, so that a verdict has it for as long as it lasts.
 const AGAIN_MS: u32 = 15_000;
-/// A connection is timed for two looks after its last data, because the acknowledgement may come after the first. Its
-/// round-trip time counts if it was measured at most this long before its last packet.
-const FRESH_MS: u32 = 2_000;
+/// A round-trip time counts for this many microseconds after it was measured: two looks.
+const FRESH_US: u64 = 2_000_000;
 
 /// Not attached: user space runs it. Its argument is [`Open::looked_at`].
 #[raw_tracepoint(tracepoint = "inet_sock_set_state")]
@@ -90,8 +89,10 @@ fn look(round: u32, sk: u64, place: u64) -> Option<u64> {
     if exchange.has(flag::ENDED) || quiet >= if is_suspect { WATCHED_MS } else { IDLE_MS } {
         return None;
     }
+    // Pings count as packets, but not as data. An acknowledgement may come several looks after its data.
+    let is_in_use = exchange.unsaved.packets != 0 || quiet < PAUSE_MS.end;
     let flow_place = tcp_save(sk, place);
-    if quiet < FRESH_MS {
+    if is_in_use {
         tcp_time_flow(sk, flow_place);
     }
     let flow = flows::at(flow_place as u32)?;
@@ -125,7 +126,6 @@ extern "C" fn tcp_time_flow(sk: u64, flow: u64) -> u64 {
 fn time_flow(sk: u64, flow: u32) -> Option<()> {
     if OFF_TCP_SOCK_LATEST_RTT.load() == ABSENT
         || OFF_TCP_SOCK_LATEST_RTT_BEGAN.load() == ABSENT
-        || OFF_TCP_SOCK_MSTAMP.load() == ABSENT
         || OFF_TCP_SOCK_SHORTEST_RTT.load() == ABSENT
     {
         return None;
@@ -133,7 +133,8 @@ fn time_flow(sk: u64, flow: u32) -> Option<()> {
     let latest = read::<u32>(sk, OFF_TCP_SOCK_LATEST_RTT.load())?;
     let measured_us = read::<u64>(sk, OFF_TCP_SOCK_LATEST_RTT_BEGAN.load())? + latest as u64;
     // Until new data is acknowledged, the latest time is from the connection's previous use.
-    if read::<u64>(sk, OFF_TCP_SOCK_MSTAMP.load())? > measured_us + FRESH_MS as u64 * 1000 {
+    // SAFETY: the helper has no precondition.
+    if unsafe { bpf_ktime_get_ns() } / 1000 > measured_us + FRESH_US {
         return None;
     }
     let shortest = read::<u32>(sk, OFF_TCP_SOCK_SHORTEST_RTT.load() + MINMAX_VALUE)
