@@ -31,7 +31,7 @@ pub enum Trait {
     WithoutPlace,
     /// Packets are sent to a wrong MAC address. A trace that sees this adds the hop.
     WrongMac,
-    /// It is about the way between two nodes, so it holds only if a trace may end there.
+    /// It blames the path between two nodes. It is kept only if the trace may have ended on that path.
     BetweenNodes,
     /// It shows only that a replica does not serve, which may follow from an overload.
     NotServing,

@@ -39,7 +39,7 @@ struct Record {
     object: String,
     /// `rustc --version`
     rustc: String,
-    /// Its version. It uses the compiler's LLVM.
+    /// `bpf-linker --version`
     linker: String,
 }
 

@@ -25,7 +25,7 @@ pub fn ensure(compiler: &Compiler) -> Result<PathBuf> {
         // rustc's message would not show where the name comes from.
         ensure!(
             Path::new(&own).is_file(),
-            "{OVERRIDE} names {}, which is no file",
+            "{OVERRIDE} names {}, which is not a file",
             own.display()
         );
         return Ok(own.into());
@@ -67,7 +67,7 @@ pub fn ensure(compiler: &Compiler) -> Result<PathBuf> {
         // Nothing to go on from: a damaged folder must not fail every later build too.
         drop(fs::remove_dir_all(&partial));
         return Err(error.context(format!(
-            "get a bpf-linker for LLVM {} from https://github.com/aya-rs/bpf-linker/releases, and name it in {OVERRIDE}",
+            "cannot build bpf-linker (or download one for LLVM {} from https://github.com/aya-rs/bpf-linker/releases, and set {OVERRIDE})",
             compiler.llvm
         )));
     }
@@ -114,18 +114,22 @@ fn build(compiler: &Compiler, into: &Path) -> Result<()> {
     if !std::io::stderr().is_terminal() {
         install.arg("--quiet");
     }
-    sh::run(&mut install).context("bpf-linker could not be built")?;
+    sh::run(&mut install)?;
     runs(&into.join("bin/bpf-linker"))
 }
 
-/// Fails for a linker whose compiler was removed since.
+/// Fails if the linker cannot start, for example because its compiler's LLVM was removed.
 fn runs(linker: &Path) -> Result<()> {
     version(linker).map(drop)
 }
 
-/// The output of `--version`.
+/// The output of `--version`. The user's own linker is marked, because it may have another LLVM.
 pub fn version(linker: &Path) -> Result<String> {
-    sh::output(sh::without_rustup(&mut Command::new(linker)).arg("--version"))
+    let version = sh::output(sh::without_rustup(&mut Command::new(linker)).arg("--version"))?;
+    Ok(match env::var_os(OVERRIDE) {
+        Some(_) => format!("{version} from {OVERRIDE}"),
+        None => version,
+    })
 }
 
 /// What is built or fetched once for all clones.

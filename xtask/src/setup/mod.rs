@@ -1,7 +1,7 @@
 //! `cargo xtask setup`: finds or makes what builds eBPF. Every step that changes something is
 //! reported in one line. If nothing is missing, it takes a tenth of a second and prints nothing.
 //!
-//! It takes the compiler in use, the sources of `core`, and a bpf-linker that uses that compiler's own LLVM.
+//! The build needs the current compiler, the sources of `core`, and a bpf-linker that uses that compiler's own LLVM.
 
 pub mod cluster_programs;
 pub mod compiled;
@@ -61,7 +61,7 @@ pub fn ensure() -> Result<Toolchain> {
     Ok(Toolchain { compiler, linker })
 }
 
-/// Finds the named tools, without a toolchain; installs what is missing.
+/// Finds the named tools; installs what is missing.
 pub fn ensure_tools(tools: &[Tool]) -> Result<()> {
     let packages = missing(tools);
     if packages.is_empty() {

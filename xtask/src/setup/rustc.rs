@@ -25,8 +25,7 @@ pub struct Compiler {
 }
 
 impl Compiler {
-    /// The compiler in use, with the sources of the standard library, which rustup adds if they are missing. Nobody ships
-    /// `core` compiled for BPF.
+    /// The current compiler. Installs `rust-src` if it is missing, because `core` is not shipped for BPF.
     pub fn with_sources() -> Result<Self> {
         let rustc = env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
         let compiler = Self::of(Command::new(rustc).current_dir(sh::root()))?;

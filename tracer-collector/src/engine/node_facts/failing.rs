@@ -1,7 +1,7 @@
 //! The facts that are read while something fails.
 //!
-//! An expensive reading delays the next one, and the network's tables can be very large. So the servers have a schedule of
-//! their own: their waits for a CPU are known only after a second reading.
+//! An expensive reading delays the next one, and network tables can be very large. Servers have their own schedule, because
+//! measuring a wait for a CPU takes two readings.
 
 use std::{
     collections::VecDeque,
@@ -156,7 +156,7 @@ fn processes_of(pods: &Tally<Arc<Owner>>, resolver: &Mutex<Resolver>) -> Vec<Run
     owners.into_iter().zip(places).map(of_owner).collect()
 }
 
-/// What the tables of sockets, routes, rules and connections show, and the counters of devices.
+/// Facts from the tables of sockets, routes, rules and conntrack, and from the counters of devices.
 #[derive(Default)]
 struct Network {
     /// The readings of the window, and the last one before it.
