@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 use cluster::{
     api::{elements, text},
@@ -151,11 +151,25 @@ fn play_in_turn(cluster: &Cluster, cells: &[Cell], run: &Run) -> Result<()> {
     Ok(())
 }
 
+/// A relay that falls behind turns a delay into a loss.
+fn dropped_by_relay(cluster: &Cluster) -> Result<u64> {
+    let devices = cluster
+        .control_plane
+        .shell("ip -json -stats link show delay")?;
+    let devices: Value = serde_json::from_str(&devices)?;
+    devices[0]["stats64"]["tx"]["dropped"]
+        .as_u64()
+        .context("the relay's device has no counters")
+}
+
 impl Cell {
     fn answer(&self) -> usize {
         // Long answers would exceed the limit by themselves, so that calls would really fail.
         if self.traffic == Traffic::Lookups || self.fault == Fault::Limit {
             ANSWERS[0]
+        } else if self.is_heavy && matches!(self.fault, Fault::Delay | Fault::Far) {
+            // The relay cannot keep up with longer ones.
+            self.answer.min(ANSWERS[2])
         } else {
             self.answer
         }
@@ -164,6 +178,7 @@ impl Cell {
     /// `forgotten`: the earliest time for the question.
     fn play(&self, scene: &Scene, run: &Run, forgotten: Instant) -> Result<Outcome> {
         let inject = || self.inject(scene);
+        let dropped = dropped_by_relay(scene.cluster)?;
 
         if self.fault == Fault::Far {
             inject()?;
@@ -181,6 +196,11 @@ impl Cell {
         let evidence = run.evidence(self);
         evidence.save("json", Ok(verdict.to_string()))?;
         evidence.save("recording", scene.ask(&["record", "-A"]))?;
+        let dropped = dropped_by_relay(scene.cluster)? - dropped;
+        ensure!(
+            dropped == 0,
+            "the lab failed: its relay dropped {dropped} packets"
+        );
         Ok(self.grade(&verdict))
     }
 
