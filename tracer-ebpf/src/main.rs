@@ -6,10 +6,6 @@
 #![no_std]
 #![no_main]
 #![cfg_attr(target_arch = "bpf", feature(asm_experimental_arch))]
-#![expect(
-    clippy::needless_borrows_for_generic_args,
-    reason = "by value the zero templates would be copied onto the 512-byte stack"
-)]
 
 mod calls;
 mod cgroup_skb;
