@@ -49,7 +49,7 @@ use tracer_model::{change::last_of_network, facts::NodeFacts};
 
 use self::{
     bursts::Bursts, changes::Changes, data_path::Detection, dns_servers::DnsServers,
-    failing::Failing, invalid::Invalid, paths::Paths, routeless::Routeless, suspects::Suspects,
+    invalid::Invalid, paths::Paths, routeless::Routeless, suspects::Suspects,
     tunnels::TunnelCounters,
 };
 pub use self::{look::Looker, questions::Questions, transfers::nodes_with_unfinished_transfers};
@@ -100,7 +100,7 @@ impl Watcher {
     }
 
     fn run(self, mut changes: Changes) {
-        let mut failing: Option<Failing> = None;
+        let mut failing: Option<failing::Failing> = None;
         let (mut paths, mut routeless) = (Paths::default(), Routeless::default());
         let mut data_path = Detection::default();
         let mut daemons = daemons::Daemons::default();
