@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::Compiler;
+use super::rustc::Compiler;
 use crate::sh;
 
 const VERSION: &str = "0.13.0";
