@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use tests::host::HostLock;
 use tests::leftovers::{Leftovers, programs};
+use tests::memory::{most_resident, resident};
 use tests::wait::ensure;
 use tests::{Agent, Lab, eventually};
 
@@ -51,6 +52,7 @@ fn a_ready_agent_serves_the_documented_endpoints_and_series() {
     let lab = Lab::new();
     let pod = lab.pod("some", 1, 1);
     let agent = Agent::start(&[]);
+    the_start_takes_little_extra_memory(&agent);
     tests::neigh::burst(&pod, tests::Family::V4, tests::neigh::FIRST_SILENT, 5);
     // A change of pods causes further readings at any time. Without sharing, every round would fail.
     eventually(Duration::from_secs(10), || {
@@ -60,6 +62,12 @@ fn a_ready_agent_serves_the_documented_endpoints_and_series() {
     every_series_is_described_and_carries_the_node(&agent);
     http_endpoints_return_the_documented_status_codes(&agent);
     agent.stop_cleanly();
+}
+
+/// With the programs' source lines, loading takes over 50 MiB more than running.
+fn the_start_takes_little_extra_memory(agent: &Agent) {
+    let (now, peak) = (resident(agent.pid()), most_resident(agent.pid()));
+    assert!(peak < now + (24 << 20), "{peak} bytes, and then {now}");
 }
 
 fn readiness_is_logged_once(agent: &Agent) {

@@ -68,6 +68,18 @@ pub fn replaced(
     Ok(object)
 }
 
+/// A copy of the object that does not say which source line each instruction has. Only the verifier's log and `bpftool` show
+/// these lines. aya copies those of all functions for each function, which takes more memory than the running agent needs.
+pub fn without_source_lines(object: &[u8]) -> Result<Vec<u8>> {
+    /// `line_info_len` in `struct btf_ext_header` (Documentation/bpf/btf.rst).
+    const LENGTH_OF_LINES: Range<usize> = 20..24;
+    let extension = section(object, ".BTF.ext")?;
+    let mut object = object.to_vec();
+    let length = object[extension].get_mut(LENGTH_OF_LINES);
+    length.context("the eBPF object is cut off")?.fill(0);
+    Ok(object)
+}
+
 fn parse(object: &[u8]) -> Result<ElfFile64<'_, LittleEndian>> {
     ElfFile64::parse(object).context("cannot read the eBPF object")
 }
@@ -79,4 +91,26 @@ fn checked(object: &[u8], (start, len): (u64, u64)) -> Result<Range<usize>> {
         .get(range.clone())
         .context("the eBPF object is cut off")?;
     Ok(range)
+}
+
+#[cfg(test)]
+mod tests {
+    use aya_obj::Object;
+
+    use super::*;
+
+    #[test]
+    fn functions_lose_their_source_lines_and_keep_their_types() {
+        let with = Object::parse(OBJECT).unwrap();
+        let without = Object::parse(&without_source_lines(OBJECT).unwrap()).unwrap();
+        assert!(with.functions.keys().eq(without.functions.keys()));
+        for (with, without) in with.functions.values().zip(without.functions.values()) {
+            assert_ne!(with.line_info.len(), 0, "{}", with.name);
+            assert_eq!(without.line_info.len(), 0, "{}", with.name);
+            assert_eq!(
+                with.func_info.func_info_bytes(),
+                without.func_info.func_info_bytes()
+            );
+        }
+    }
 }

@@ -22,7 +22,7 @@ use tracer_common::{
 
 use super::{
     direct_reads::Cast,
-    elf::OBJECT,
+    elf::{self, OBJECT},
     exchange, linkage,
     maps::Maps,
     mechanisms::{self, Plan, is_periodic_work, mechanism, programs},
@@ -453,6 +453,9 @@ impl Loaded {
 /// The eBPF object, adapted to this kernel.
 fn object(offsets: &Offsets, cast: Option<Cast>) -> Result<Cow<'static, [u8]>> {
     let mut object = Cow::Borrowed(OBJECT);
+    if !tracing::enabled!(tracing::Level::DEBUG) {
+        object = elf::without_source_lines(&object)?.into();
+    }
     if !linkage::takes_globals(&offsets.features) {
         object = linkage::without_pointer_globals(&object)?.into();
     }

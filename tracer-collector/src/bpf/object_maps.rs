@@ -7,7 +7,10 @@ use aya::{maps::MapType, util::nr_cpus};
 use aya_obj::{Map, Object};
 use tracer_common::maps::MAPS;
 
-use super::{elf::OBJECT, test_settings};
+use super::{
+    elf::{OBJECT, without_source_lines},
+    test_settings,
+};
 
 /// Entries of an LRU map for each CPU that the kernel may bring up. From 5.10 to 6.6, each CPU that adds entries reserves
 /// 128 free ones (`LOCAL_FREE_TARGET`, kernel/bpf/bpf_lru_list.c). A map that is too small for all these reserves evicts
@@ -39,7 +42,8 @@ const OF_CALLS: [&str; 17] = [
 
 /// All of [`MAPS`], by name. The object also has maps that belong to one build: sections of globals, and aya-log's.
 pub fn declared() -> Result<BTreeMap<String, Map>> {
-    let object = Object::parse(OBJECT).context("cannot read the eBPF object")?;
+    let object = without_source_lines(OBJECT)?;
+    let object = Object::parse(&object).context("cannot read the eBPF object")?;
     let maps = object.maps.into_iter();
     let mut maps: BTreeMap<_, _> = maps
         .filter(|(name, _)| MAPS.iter().any(|map| map.name == name))
