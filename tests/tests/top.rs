@@ -101,14 +101,16 @@ fn an_overflow_shows_with_pod_cause_and_since_when() {
 
     // Events, filtered.
     terminal.press(&["e"]);
-    terminal.wait_for(&["newest first", "ok-cold-", "timeout"]);
+    // The burst's packets are dropped seconds after the lookups have failed, and then fill the screen.
+    terminal.wait_for(&["newest first"]);
     terminal.press(&["/"]);
     terminal.press(&["-l", "cold-3."]);
     terminal.press(&["Enter"]);
     terminal.wait(
         |pane| {
             let events = pane.lines().filter(|l| l.contains("ok-cold-"));
-            events.clone().count() > 0 && events.clone().all(|l| l.contains("ok-cold-3."))
+            events.clone().any(|l| l.contains("timeout"))
+                && events.clone().all(|l| l.contains("ok-cold-3."))
         },
         "filtered events",
     );

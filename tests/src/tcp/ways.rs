@@ -9,6 +9,7 @@ use super::scene::{CLOSED, DROPPED, OPEN, PATIENCE, RESET, ROUTES, Scene, by_all
 use super::truth::POD_CONNECTS;
 use crate::neigh::Family;
 use crate::netns::Pod;
+use crate::wait::patient;
 
 /// At this rate, all connects of a group begin at almost the same time.
 const CONNECTS_PER_SECOND: u32 = 1000;
@@ -75,10 +76,12 @@ pub fn every_way(scene: &mut Scene, client: &Pod) -> Tally {
             rate_limited.push((kind, "unreachable", v4));
         }
     }
-    run_group(scene, &cases, PATIENCE);
+    // An emulated machine may stand still for seconds. Some cases last until the timeout, so it cannot be ten times as long.
+    let timeout = patient(PATIENCE).min(PATIENCE * 3);
+    run_group(scene, &cases, timeout);
     assert!(scene.dropped() >= 5, "the lab failed");
     for case in rate_limited {
-        run_group(scene, &[case], PATIENCE * 2);
+        run_group(scene, &[case], timeout * 2);
     }
 
     let kernel = Statistics::of(&client.netns);
