@@ -238,7 +238,12 @@ impl<'a> Book<'a> {
 
     /// Whether this pod has the address. `None` if none of its addresses is known.
     pub fn has_address(&self, pod: &str, address: IpAddr) -> Option<bool> {
-        Some(self.addresses.get(pod)?.contains(&address.to_canonical()))
+        Some(self.addresses_of(pod)?.contains(&address.to_canonical()))
+    }
+
+    /// All addresses of a pod, in their canonical form.
+    pub fn addresses_of(&self, pod: &str) -> Option<&BTreeSet<IpAddr>> {
+        self.addresses.get(pod)
     }
 
     /// All that has the address of a client.

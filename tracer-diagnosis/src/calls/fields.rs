@@ -88,6 +88,7 @@ impl Record {
             .connections
             .node_of(pod)
             .and_then(|name| book.cluster.node(name));
+        let addresses = book.addresses_of(pod);
         for node in home
             .iter()
             .chain(book.cluster.nodes.iter().take(super::MOST_ROWS))
@@ -97,7 +98,8 @@ impl Record {
                 deletions.extend(life.deleted);
             }
             let vacant = node.evidence.counters.snapshot.vacant_addresses.iter();
-            let own = vacant.filter(|(address, _)| book.has_address(pod, **address) == Some(true));
+            let own = vacant
+                .filter(|(at, _)| addresses.is_some_and(|own| own.contains(&at.to_canonical())));
             exits.extend(own.map(|(_, time)| **time));
         }
         for (stage, times, from) in [
