@@ -2,11 +2,16 @@
 # Compiles one of the workspace's crates for the tests, with clippy (see `for_tests` in src/build.rs).
 # It needs bash, because dash drops variables with a hyphen in their name, such as CARGO_BIN_EXE_kubectl-tracer.
 
+# Inline small functions, and keep variables in registers. `opt-level=1` gives code that is a fifth faster, but takes more
+# than twice as long to compile.
+PASSES='function(sroa,simplifycfg),cgscc(inline,function(sroa,early-cse,simplifycfg)),globaldce'
+
 case " $* " in
-# Cargo compiles a crate again for its unit tests. They are too short to gain from optimization, and no profile can say so.
-*" --test "*) set -- "$@" -C opt-level=0 ;;
-# Only the complete run optimizes, and it lints the same code with the unit tests. clippy would also turn off rustc's own
-# optimizations, which leaves more work for LLVM. Each codegen unit has its own copy of all that is inlined.
-*" opt-level=1 "*) exec "$@" -C codegen-units=4 ;;
+# These tests judge every recording many times. The others are too short to gain.
+*" tracer-diagnosis/tests/"*" codegen-units=1 "*) set -- "$@" -C "passes=$PASSES" ;;
+*" --test "*) ;;
+# The crates that the complete run optimizes; no profile can name passes. clippy would turn off rustc's own optimizations,
+# and checks the same code with the unit tests.
+*" codegen-units=1 "*) exec "$@" -C "passes=$PASSES" ;;
 esac
 exec "$TRACER_CLIPPY" "$@"

@@ -90,8 +90,9 @@ pub fn workspace(verb: &str, arch: Arch) -> Command {
 pub fn for_tests(verb: &str, arch: Arch) -> Command {
     let mut cargo = cross::cargo(verb, arch);
     if IS_OPTIMIZED.load(Ordering::Relaxed) {
+        // `compile.sh` optimizes the crates with this setting. Functions are inlined only within one unit.
         cargo.args(
-            HOT_CRATES.map(|name| format!("--config=profile.dev.package.{name}.opt-level=1")),
+            HOT_CRATES.map(|name| format!("--config=profile.dev.package.{name}.codegen-units=1")),
         );
     }
     if let Some(clippy) = clippy_driver().filter(|_| arch == Arch::HOST) {
