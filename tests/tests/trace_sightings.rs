@@ -221,7 +221,7 @@ fn sightings_equal_the_captures_through_a_bridge_nat_and_a_tunnel() {
                 is_delivered(way)
                     || is_reply(way) && has_arrived
                     || items(&way["packets"]).all(|of| of["merged"] == true),
-                "{way:#}"
+                "this is not delivered: {way:#}\nin {trace:#}"
             );
         }
         assert!(

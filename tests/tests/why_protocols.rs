@@ -135,7 +135,8 @@ fn failed_handshakes_name_the_end_and_the_alert() {
         ["strict", "quiet", "bare", "checked", "web", "vault"],
         |case, [strict, quiet, bare, checked, web, vault]| {
             let _all = (servers::nginx(web, web), servers::python(vault, "https"));
-            let url = format!("https://{}/200", web.at(443));
+            // Without the query, curl's request has 39 bytes, and may be taken for control frames (docs/reference/connections.md).
+            let url = format!("https://{}/200?page=1", web.at(443));
             let handshake = format!("openssl s_client -connect {}", web.at(443));
             curl(checked, 2, &url, "answered");
             repeat(checked, 6, &handshake, "DONE");
