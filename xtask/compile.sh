@@ -7,8 +7,7 @@
 PASSES='function(sroa,simplifycfg),cgscc(inline,function(sroa,early-cse,simplifycfg)),globaldce'
 
 case " $* " in
-# These tests judge every recording many times. The others are too short to gain.
-*" tracer-diagnosis/tests/"*" codegen-units=1 "*) set -- "$@" -C "passes=$PASSES" ;;
+# Test programs are not optimized.
 *" --test "*) ;;
 # The crates that the complete run optimizes; no profile can name passes. clippy would turn off rustc's own optimizations,
 # and checks the same code with the unit tests.
