@@ -132,14 +132,17 @@ fn errors_of_a_proxy_lead_to_its_own_calls() {
 fn failed_handshakes_name_the_end_and_the_alert() {
     replay(
         V4,
-        ["strict", "quiet", "bare", "checked", "web", "vault"],
-        |case, [strict, quiet, bare, checked, web, vault]| {
+        [
+            "strict", "quiet", "bare", "checked", "terse", "web", "vault",
+        ],
+        |case, [strict, quiet, bare, checked, terse, web, vault]| {
             let _all = (servers::nginx(web, web), servers::python(vault, "https"));
-            // Without the query, curl's request has 39 bytes, and may be taken for control frames (docs/reference/connections.md).
-            let url = format!("https://{}/200?page=1", web.at(443));
+            let url = format!("https://{}/200", web.at(443));
             let handshake = format!("openssl s_client -connect {}", web.at(443));
             curl(checked, 2, &url, "answered");
             repeat(checked, 6, &handshake, "DONE");
+            Client::start(terse, "h2-short", web.at(443)).call(2, "/200", "answered");
+            repeat(terse, 6, &handshake, "DONE");
             repeat(quiet, 6, &handshake, "DONE");
             repeat(
                 strict,
@@ -174,6 +177,7 @@ fn failed_handshakes_name_the_end_and_the_alert() {
             }
             expect(case, quiet, &["[tls-handshake-abandoned]", "(likely)"]);
             expect_unread(case, checked, "TLS");
+            expect_unread(case, terse, "TLS");
             case.expect_no_alarm();
         },
     );

@@ -29,7 +29,7 @@ pub fn neighbour_entry(ctx: *mut c_void) -> u32 {
     let word = |place: usize| ctx.arg::<u64>(place);
     let entry = net_of_file(word(0) as u32, word(1) as u32)
         .and_then(|net| device(net, word(2) as u32))
-        .and_then(|device| entry(device, word(3) != 0, [word(4), word(5)]));
+        .map(|device| neighbour_find(device, word(3), word(4), word(5)));
     (entry.unwrap_or_default() >> (word(6) & 63)) as u32
 }
 
@@ -74,12 +74,19 @@ fn bucket(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
     read(buckets, bucket.wrapping_mul(8))
 }
 
+/// The entry of an address on a device, or 0. Global, like the next function: see [`crate::util`].
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn neighbour_find(device: u64, is_ipv6: u64, first: u64, second: u64) -> u64 {
+    find(device, is_ipv6, [first, second]).unwrap_or_default()
+}
+
 #[inline(always)]
-fn entry(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
+fn find(device: u64, is_ipv6: u64, address: [u64; 2]) -> Option<u64> {
     // Since Linux 6.13, a device has a list of its entries for each family. Its nodes begin with the pointer to the next.
     let lists = OFF_NET_DEVICE_NEIGHBOURS.load();
     let (mut node, link, next) = if lists == ABSENT {
-        let first = bucket(device, is_ipv6, address)?;
+        let first = bucket(device, is_ipv6 != 0, address)?;
         (first, OFF_NEIGHBOUR_NODE.load(), OFF_NEIGHBOUR_NEXT.load())
     } else {
         let link = OFF_NEIGHBOUR_DEVICE_LIST.load();
@@ -88,22 +95,43 @@ fn entry(device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
     let mut i = 0;
     while i < ENTRIES && node != 0 {
         let neighbour = node.wrapping_sub(link as u64);
-        let key = OFF_NEIGHBOUR_PRIMARY_KEY.load();
-        let key = if is_ipv6 {
-            read::<[u64; 2]>(neighbour, key)?
-        } else {
-            [read::<u32>(neighbour, key)? as u64, 0]
-        };
-        let difference = key[0] ^ address[0]
-            | key[1] ^ address[1]
-            | read::<u64>(neighbour, OFF_NEIGHBOUR_DEV.load())? ^ device;
-        if difference == 0 {
-            let mac = read::<u64>(neighbour, OFF_NEIGHBOUR_MAC.load())? << 16 >> 16;
-            let state = read::<u8>(neighbour, OFF_NEIGHBOUR_STATE.load())?;
-            return Some(ENTRY_FOUND | (state as u64) << 48 | mac);
+        if let entry @ 1.. = neighbour_match(neighbour, device, is_ipv6, address[0], address[1]) {
+            return Some(entry);
         }
-        node = hide_from_verifier(read(neighbour, next)?, device);
+        node = read(neighbour, next)?;
         i += 1;
     }
     None
+}
+
+/// The entry of a `struct neighbour`, or 0 if that is for another device or address.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn neighbour_match(
+    neighbour: u64,
+    device: u64,
+    is_ipv6: u64,
+    first: u64,
+    second: u64,
+) -> u64 {
+    entry(neighbour, device, is_ipv6 != 0, [first, second]).unwrap_or_default()
+}
+
+#[inline(always)]
+fn entry(neighbour: u64, device: u64, is_ipv6: bool, address: [u64; 2]) -> Option<u64> {
+    let key = OFF_NEIGHBOUR_PRIMARY_KEY.load();
+    let key = if is_ipv6 {
+        read::<[u64; 2]>(neighbour, key)?
+    } else {
+        [read::<u32>(neighbour, key)? as u64, 0]
+    };
+    let difference = key[0] ^ address[0]
+        | key[1] ^ address[1]
+        | read::<u64>(neighbour, OFF_NEIGHBOUR_DEV.load())? ^ device;
+    if difference != 0 {
+        return None;
+    }
+    let mac = read::<u64>(neighbour, OFF_NEIGHBOUR_MAC.load())? << 16 >> 16;
+    let state = read::<u8>(neighbour, OFF_NEIGHBOUR_STATE.load())?;
+    Some(ENTRY_FOUND | (state as u64) << 48 | mac)
 }

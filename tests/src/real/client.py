@@ -58,6 +58,42 @@ class Http(Tcp):
         assert answer.status == 200, answer.status
 
 
+class ShortHttp2(Tcp):
+    """Waits for the server's SETTINGS inside TLS. Its one request then has 39 bytes, as three control frames have."""
+
+    HEADERS, SETTINGS = 1, 4
+
+    def __init__(self):
+        import ssl
+
+        tls = ssl._create_unverified_context()
+        tls.set_alpn_protocols(["h2"])
+        self.link = tls.wrap_socket(socket.create_connection((HOST, PORT), 60))
+        self.link.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + self.frame(self.SETTINGS, 0, 0))
+        self.read_until(self.SETTINGS)
+        self.link.sendall(self.frame(self.SETTINGS, 1, 0))
+
+    @staticmethod
+    def frame(kind, flags, stream, payload=b""):
+        return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
+
+    def read_until(self, kind):
+        while True:
+            header = self.link.recv(9)
+            length = int.from_bytes(header[:3])
+            payload = self.link.recv(length) if length else b""
+            if header[3] == kind:
+                return payload
+
+    def ask(self, path, timeout):
+        self.link.settimeout(timeout)
+        # GET, https, the path, and a host name that fills the frame (RFC 7541, appendix A).
+        fields = bytes([0x82, 0x87, 4, len(path)]) + path.encode()
+        host = b"h" * (28 - len(fields))
+        self.link.sendall(self.frame(self.HEADERS, 5, 1, fields + bytes([1, len(host)]) + host))
+        assert self.read_until(self.HEADERS)[0] == 0x88, "the status is not 200"
+
+
 class Smtp(Tcp):
     def __init__(self):
         import smtplib
@@ -134,7 +170,8 @@ class Grpc(Tcp):
             answer.cancel()
 
 
-Connection = {"tcp": Tcp, "smtp": Smtp, "redis": Redis, "postgres": Postgres, "grpc": Grpc}.get(PROTOCOL.split("-")[0], Http)
+CONNECTIONS = {"tcp": Tcp, "h2": ShortHttp2, "smtp": Smtp, "redis": Redis, "postgres": Postgres, "grpc": Grpc}
+Connection = CONNECTIONS.get(PROTOCOL.split("-")[0], Http)
 
 
 def ask(connection, request, timeout):

@@ -285,21 +285,47 @@ fn a_call_that_is_cancelled_at_once_is_over_unless_that_goes_on() {
 }
 
 /// Only sizes show the frames, as inside TLS.
+fn play_sizes(script: &str, flags: u32) -> (Exchange, u32) {
+    let mut exchange = Exchange {
+        flags,
+        ..Exchange::default()
+    };
+    let mut now = 0;
+    for step in script.split(' ') {
+        let number: u32 = step.trim_matches(['<', '>']).parse().unwrap();
+        match step.as_bytes()[0] {
+            sign @ (b'<' | b'>') => exchange.skip_segment(sign == b'<', number, now),
+            _ => now += number,
+        }
+    }
+    (exchange, now)
+}
+
+#[test]
+fn a_first_request_of_the_size_of_control_frames_is_known_by_its_answer() {
+    let answers = |rest: &str| {
+        // The client's preface, the server's SETTINGS, and their acknowledgement.
+        let (exchange, now) = play_sizes(&std::format!(">64 <40 >9 {rest}"), 0);
+        assert_eq!(exchange.outcome(Socket { flags: 0, now }), Answered);
+        (exchange.unsaved.answers, exchange.unsaved.answer_ms)
+    };
+    for len in [22, 26, 30, 39] {
+        for pause in [0, 100, 60_000] {
+            for later in ["", ">9 ", "<9 "] {
+                let call = std::format!("{pause} >{len} {later}20 <200 <200");
+                assert_eq!(answers(&call), (1, 20), "{call}");
+            }
+        }
+        // True control frames get no answer. The server may close the idle connection with a GOAWAY.
+        assert_eq!(answers(&std::format!(">{len} 60000")), (0, 0));
+        assert_eq!(answers(&std::format!(">{len} 60000 <25")), (0, 0));
+    }
+}
+
 #[test]
 fn a_late_window_update_is_no_call_but_a_short_request_is() {
     let outcome = |script: &str| {
-        let mut exchange = Exchange {
-            flags: flag::FRAMED,
-            ..Exchange::default()
-        };
-        let mut now = 0;
-        for step in script.split(' ') {
-            let number: u32 = step.trim_matches(['<', '>']).parse().unwrap();
-            match step.as_bytes()[0] {
-                sign @ (b'<' | b'>') => exchange.skip_segment(sign == b'<', number, now),
-                _ => now += number,
-            }
-        }
+        let (exchange, now) = play_sizes(script, flag::FRAMED);
         exchange.outcome(Socket { flags: 0, now })
     };
     let download = ">90 <65000 100 >26 <65000 1000 >90 <9000";

@@ -128,6 +128,10 @@ impl Exchange {
             && (sizes::is_control(len)
                 || self.answers != 0 && is_reaction && sizes::is_client_control(len))
         {
+            // The first request follows the server's SETTINGS as promptly as the reaction to them does.
+            if self.answers == 0 && len > sizes::PING && !self.has(WAITING) {
+                (self.last_control, self.spoke_at) = (len, now);
+            }
             return if is_reaction {
                 Role::Control
             } else {
@@ -235,7 +239,7 @@ impl Exchange {
         if self.has(LONE) {
             self.take_back_answer();
         }
-        if self.has(WAITING) {
+        if self.has(WAITING) || self.has_hidden_request(now) {
             self.flags &= !UNASKED;
             (self.turns, self.reply) = (self.turns.saturating_add(1), 0);
             if self.has(FRAMED) {
@@ -258,6 +262,13 @@ impl Exchange {
         }
         self.reply = self.reply.wrapping_add(len);
         self.active_at = now;
+    }
+
+    /// True if data of the server shows that what looked like control frames was the first request. Before a request, a
+    /// server of HTTP/2 has nothing to send after its SETTINGS, except for a GOAWAY when the connection has long been idle.
+    #[inline(always)]
+    const fn has_hidden_request(&self, now: u32) -> bool {
+        self.answers == 0 && self.last_control != 0 && since(now, self.spoke_at) < POLL_MS
     }
 
     #[inline(always)]
