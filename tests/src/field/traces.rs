@@ -24,6 +24,8 @@ pub struct Leader {
     pub child: Reaped,
     answers: BufReader<ChildStdout>,
     poll: Value,
+    /// The message of the last answer. The process ends after one.
+    message: Value,
 }
 
 /// The target of a trace.
@@ -47,6 +49,7 @@ impl Leader {
             child,
             answers,
             poll: json!({"key": key, "round": 0, "targets": targets}),
+            message: Value::Null,
         }
     }
 
@@ -59,11 +62,18 @@ impl Leader {
 
     /// What was seen so far.
     pub fn poll(&mut self) -> Value {
+        assert!(
+            self.message.is_null(),
+            "the trace has ended: {}",
+            self.message
+        );
         let input = self.child.0.stdin.as_mut().expect("it is piped");
         writeln!(input, "{}", self.poll).expect("tracer reads");
         let mut line = String::new();
         self.answers.read_line(&mut line).expect("tracer answers");
-        serde_json::from_str(&line).expect("the answer is JSON")
+        let trace: Value = serde_json::from_str(&line).expect("the answer is JSON");
+        self.message = trace["message"].clone();
+        trace
     }
 
     /// Ends the trace.
