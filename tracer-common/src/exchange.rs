@@ -181,7 +181,10 @@ pub struct Exchange {
     /// The size of a message of the client that was taken for a control frame, unless the server has sent data since.
     last_control: u32,
     /// The size of such a message that got an answer.
-    short_call: u32,
+    short_call: u16,
+    /// 1 if such a message may have been the first request, until the first answer. Released programs take it for the upper half
+    /// of `short_call`, which then matches no size.
+    may_have_called: u16,
     /// Calls that the client has cancelled since the last answer.
     cancels: u32,
     /// The tag of its flow; 0: not looked up yet.

@@ -24,7 +24,7 @@ pub struct Leader {
     pub child: Reaped,
     answers: BufReader<ChildStdout>,
     poll: Value,
-    /// The message of the last answer. The process ends after one.
+    /// Why the trace has ended; null while it runs.
     message: Value,
 }
 

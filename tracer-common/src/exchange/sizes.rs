@@ -18,6 +18,8 @@ pub const SETTINGS_ACK: u32 = 9;
 pub const RST_STREAM: u32 = 13;
 /// The HTTP/2 frame PING, and its reply.
 pub const PING: u32 = 17;
+/// The three control frames above in one record.
+pub const LONGEST_CONTROL: u32 = SETTINGS_ACK + RST_STREAM + PING;
 /// A full segment has at least so many bytes.
 pub const LARGE: u32 = 1000;
 

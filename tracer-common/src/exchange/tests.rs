@@ -311,15 +311,23 @@ fn a_first_request_of_the_size_of_control_frames_is_known_by_its_answer() {
     };
     for len in [22, 26, 30, 39] {
         for pause in [0, 100, 60_000] {
-            for later in ["", ">9 ", "<9 "] {
+            for later in ["", ">9 ", "<9 ", "<17 "] {
                 let call = std::format!("{pause} >{len} {later}20 <200 <200");
                 assert_eq!(answers(&call), (1, 20), "{call}");
             }
         }
-        // True control frames get no answer. The server may close the idle connection with a GOAWAY.
-        assert_eq!(answers(&std::format!(">{len} 60000")), (0, 0));
-        assert_eq!(answers(&std::format!(">{len} 60000 <25")), (0, 0));
+        // True control frames get no answer. More SETTINGS or a GOAWAY may follow them.
+        for rest in [
+            "60000",
+            "<15",
+            "1000 <25",
+            "60000 <60",
+            "60000 <60 100 >26 2000",
+        ] {
+            assert_eq!(answers(&std::format!(">{len} {rest}")), (0, 0), "{rest}");
+        }
     }
+    assert_eq!(answers("100 >9 1000 <60"), (0, 0));
 }
 
 #[test]
@@ -331,6 +339,8 @@ fn a_late_window_update_is_no_call_but_a_short_request_is() {
     let download = ">90 <65000 100 >26 <65000 1000 >90 <9000";
     assert_eq!(outcome(&[download, "100 >26 2000"].join(" ")), Answered);
     assert_eq!(outcome(">90 <200 100 >26 <200 100 >26 2000"), GivenUp);
+    let (first, now) = play_sizes(">64 <40 >9 100 >26 20 <200 1000 >26 2000", 0);
+    assert_eq!(first.outcome(Socket { flags: 0, now }), GivenUp);
     assert_eq!(outcome(">90 <20000 1000 >26 <20000 1000 >26 2000"), GivenUp);
 }
 

@@ -128,9 +128,9 @@ impl Exchange {
             && (sizes::is_control(len)
                 || self.answers != 0 && is_reaction && sizes::is_client_control(len))
         {
-            // The first request follows the server's SETTINGS as promptly as the reaction to them does.
+            // This may be the first request. Remember it, so that its answer counts.
             if self.answers == 0 && len > sizes::PING && !self.has(WAITING) {
-                (self.last_control, self.spoke_at) = (len, now);
+                (self.may_have_called, self.spoke_at) = (1, now);
             }
             return if is_reaction {
                 Role::Control
@@ -158,7 +158,7 @@ impl Exchange {
         let is_pending = self.flags & (WAITING | GOODBYE) == WAITING;
         if len == sizes::RST_STREAM && is_pending {
             Role::Cancel
-        } else if len == self.short_call
+        } else if len == self.short_call as u32
             || len != sizes::PING
                 && (self.has(CANCELLED) || self.answers == 0 && len == sizes::RST_STREAM)
         {
@@ -239,11 +239,14 @@ impl Exchange {
         if self.has(LONE) {
             self.take_back_answer();
         }
-        if self.has(WAITING) || self.has_hidden_request(now) {
+        if self.has(WAITING) || self.answers_hidden_request(len, now) {
             self.flags &= !UNASKED;
             (self.turns, self.reply) = (self.turns.saturating_add(1), 0);
             if self.has(FRAMED) {
-                (self.last_control, self.cancels) = (0, 0);
+                if !self.has(WAITING) {
+                    self.short_call = self.last_control as u16;
+                }
+                (self.last_control, self.may_have_called, self.cancels) = (0, 0, 0);
             }
             if !matches!(role, Role::Handshake) {
                 self.note_answer(now);
@@ -252,7 +255,7 @@ impl Exchange {
             self.flags |= GREETED;
             self.turns = 1;
         } else if self.has(FRAMED) && self.last_control != 0 {
-            (self.short_call, self.last_control) = (self.last_control, 0);
+            (self.short_call, self.last_control) = (self.last_control as u16, 0);
         } else if since(now, self.heard_at) >= 4 * BURST_MS {
             self.flags |= UNASKED;
         }
@@ -264,11 +267,13 @@ impl Exchange {
         self.active_at = now;
     }
 
-    /// True if data of the server shows that what looked like control frames was the first request. Before a request, a
-    /// server of HTTP/2 has nothing to send after its SETTINGS, except for a GOAWAY when the connection has long been idle.
+    /// True if this data of the server shows that what looked like control frames was the first request. Before a request, a
+    /// server of HTTP/2 rarely sends more than short control frames, unless it closes an idle connection.
     #[inline(always)]
-    const fn has_hidden_request(&self, now: u32) -> bool {
-        self.answers == 0 && self.last_control != 0 && since(now, self.spoke_at) < POLL_MS
+    const fn answers_hidden_request(&self, len: u32, now: u32) -> bool {
+        self.may_have_called != 0
+            && len > sizes::LONGEST_CONTROL
+            && since(now, self.spoke_at) < POLL_MS
     }
 
     #[inline(always)]
