@@ -6,7 +6,6 @@ use std::sync::Mutex;
 use tracer_diagnosis::{
     Health, Verdict,
     complaint::{Complaint, explain, kind::Kind, log::Log},
-    evidence::pool::Pool,
     render::text,
     verdict::finding::Weight,
 };
@@ -75,13 +74,8 @@ fn a_complaint_creates_and_hides_no_cause_and_the_manual_lists_those_that_give_i
         let Ok(plain) = answers.verdict() else {
             return Vec::new();
         };
-        // Otherwise each question would convert the events again.
-        let (mut answers, mut pool) = (answers.clone(), Pool::default());
-        for answer in &mut answers.observations {
-            answer.compact(&mut pool);
-        }
         let of_one = |kind| {
-            let verdict = of_kind(kind).verdict(&answers).unwrap();
+            let verdict = of_kind(kind).verdict(answers).unwrap();
             let direct = verdict
                 .complaint
                 .iter()
