@@ -213,16 +213,13 @@ fn sightings_equal_the_captures_through_a_bridge_nat_and_a_tunnel() {
             |way: &Value| items(&way["sightings"]).any(|at| at["point"] == "delivered");
         let is_reply = |way: &Value| way["kind"] == "segments" && way["direction"] == "reply";
         for way in items(&trace["ways"]) {
-            // On a slow machine, the close of a connection may overtake a bare acknowledgement or a repeated answer. The kernel
-            // runs no program for a socket that is gone, or for a time-wait entry.
-            let is_bare = items(&way["packets"]).all(|of| of["answered"].is_null());
-            let may_be_late = is_reply(way) || way["kind"] == "segments" && is_bare;
-            let receiver = if is_reply(way) { &web.name } else { &api.name };
+            // On a slow machine, the server's FIN or a repeated answer comes after the client has closed. The kernel runs no
+            // program for a time-wait entry.
             let has_arrived = items(&way["sightings"])
-                .any(|at| at["point"] == "in" && at["pod"] == receiver.as_str());
+                .any(|at| at["point"] == "in" && at["pod"] == web.name.as_str());
             assert!(
                 is_delivered(way)
-                    || may_be_late && has_arrived
+                    || is_reply(way) && has_arrived
                     || items(&way["packets"]).all(|of| of["merged"] == true),
                 "this is not delivered: {way:#}\nin {trace:#}"
             );
