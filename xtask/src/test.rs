@@ -193,7 +193,9 @@ impl Run<'_> {
             let in_machines = machines.as_ref().map_or(Ok(()), |machines| {
                 let tested = build::tested_binary(Arch::HOST);
                 stages.run("core tests in virtual machines", || {
-                    machines.test(vm::Tests::Core, &tested)
+                    machines
+                        .test(vm::Tests::Core, &tested)
+                        .map(|flaky| results.note_flaky(flaky))
                 })
             });
             // If nobody waits for them, a stage has failed.
@@ -306,7 +308,9 @@ impl Run<'_> {
             filters => vm::Tests::Named(filters),
         };
         stages.run("end-to-end tests in virtual machines", || {
-            machines.test(tests, &build::tested_binary(Arch::HOST))
+            machines
+                .test(tests, &build::tested_binary(Arch::HOST))
+                .map(|flaky| self.results.note_flaky(flaky))
         })
     }
 

@@ -230,6 +230,11 @@ impl Results {
             .insert(format!("{name}: {reason}"));
     }
 
+    /// Adds tests that needed their second try in a virtual machine to the summary.
+    pub fn note_flaky(&self, names: Vec<String>) {
+        self.lock().tally.flaky.extend(names);
+    }
+
     /// Of all jobs.
     pub fn tally(&self) -> Tally {
         let totals = self.lock();

@@ -131,7 +131,7 @@ pub fn run(options: &Options) -> Result<()> {
     };
     let mut kernels = Kernels::ensure(options.arch, &options.kernels)?;
     kernels.layers.cpus = options.cpus;
-    kernels.test(tests, &tested)
+    kernels.test(tests, &tested).map(drop)
 }
 
 /// Kernels at hand, and what their machines are made of.
@@ -175,8 +175,8 @@ impl Kernels {
         Ok(kernels)
     }
 
-    /// Runs the tests with this binary in them; the tests are built if need be, the binary must be.
-    pub fn test(&self, tests: Tests<'_>, tested: &Path) -> Result<()> {
+    /// Runs the tests with this binary in them; the tests are built if need be, the binary must be. Returns the flaky tests.
+    pub fn test(&self, tests: Tests<'_>, tested: &Path) -> Result<Vec<String>> {
         let done = run::on(&self.found, tests, tested, &self.layers);
         eprint!("{}", not_run(&self.left_out));
         done

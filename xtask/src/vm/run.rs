@@ -29,8 +29,13 @@ use crate::{
 /// and a test may make four.
 const SILENCE: Duration = Duration::from_mins(5);
 
-/// Runs the tests, on two machines at a time.
-pub fn on(kernels: &[Kernel], tests: Tests<'_>, tested: &Path, layers: &Layers) -> Result<()> {
+/// Runs the tests, on two machines at a time. Returns those that passed only their second try, each as `NAME on KERNEL`.
+pub fn on(
+    kernels: &[Kernel],
+    tests: Tests<'_>,
+    tested: &Path,
+    layers: &Layers,
+) -> Result<Vec<String>> {
     let suite = suite::pick(tests, layers)?;
     let script = |suite: &Suite| guest::of_tests(layers.arch, suite, tested);
     let mut plans = Vec::new();
@@ -70,7 +75,7 @@ pub fn on(kernels: &[Kernel], tests: Tests<'_>, tested: &Path, layers: &Layers) 
         let finished = reports.filter(|report| report.results.finished);
         verified::renew(finished.map(|report| report.results.verified.as_str()))?;
     }
-    let mut failed = Vec::new();
+    let (mut failed, mut flaky) = (Vec::new(), Vec::new());
     for (plan, report) in &reports {
         eprintln!("\n{}", plan.kernel);
         let sound = match report {
@@ -80,12 +85,18 @@ pub fn on(kernels: &[Kernel], tests: Tests<'_>, tested: &Path, layers: &Layers) 
                 false
             }
         };
-        let sound = sound
-            || match report {
-                Ok(report) => plan.pass_again(report, &suite, script, accel, layers)?,
-                Err(_) => false,
-            };
-        if !sound {
+        if sound {
+            continue;
+        }
+        if let Ok(report) = report
+            && plan.pass_again(report, &suite, script, accel, layers)?
+        {
+            for name in report.few_failed() {
+                let name = format!("{name} on {}", plan.kernel);
+                eprintln!("  FLAKY   {name}: failed, and passed when run again");
+                flaky.push(name);
+            }
+        } else {
             failed.push(format!(
                 "{} (its logs: {})",
                 plan.kernel,
@@ -94,7 +105,7 @@ pub fn on(kernels: &[Kernel], tests: Tests<'_>, tested: &Path, layers: &Layers) 
         }
     }
     ensure!(failed.is_empty(), "failed on {}", failed.join(", "));
-    Ok(())
+    Ok(flaky)
 }
 
 /// How it went.
@@ -125,16 +136,7 @@ impl Plan {
         let mut folder = self.folder.clone().into_os_string();
         folder.push("-again");
         let plan = Self::prepare(self.kernel.clone(), folder.into(), &script(&suite)?, layers)?;
-        let passed = plan.boot(accel, &suite, layers)?.print();
-        if passed {
-            for name in few {
-                eprintln!(
-                    "  FLAKY   {name} on {}: failed, and passed when run again",
-                    self.kernel
-                );
-            }
-        }
-        Ok(passed)
+        Ok(plan.boot(accel, &suite, layers)?.print())
     }
 
     fn boot(&self, accel: Accel, suite: &Suite, layers: &Layers) -> Result<Report> {
