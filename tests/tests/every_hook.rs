@@ -65,6 +65,9 @@ fn all_hooks_attribute_failures_to_the_right_pod() {
         let key = format!("{}/neigh/{DEVICE}/gc_stale_time", family.label());
         old.netns.sysctl(&key, "3600");
         add(&old, family, 1000..1000 + STALE, "stale");
+        // An emulated machine may stand still during the burst. Entries that failed by then would make room for more.
+        let key = format!("{}/neigh/{DEVICE}/retrans_time_ms", family.label());
+        greedy.netns.sysctl(&key, "600000");
     }
     let made = Instant::now();
     let servers = Family::ALL.map(|family| node.far.address(family));

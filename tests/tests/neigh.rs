@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use tests::entries::entries;
 use tests::neigh::{BURST_COMM, FIRST_SILENT, burst, table_fulls, thresholds};
 use tests::netns::{DEVICE, Pod};
-use tests::point::{NODE_CREATES, POD_CREATES, POD_ENTRIES, within};
+use tests::point::{NODE_CREATES, POD_CREATES, POD_ENTRIES, skipped_runs, within};
 use tests::router::without_entry;
 use tests::snmp::unreachables_sent;
 use tests::wait::{ensure, patient};
-use tests::{Agent, Family, Lab, Metrics, Point, Thresholds, eventually};
+use tests::{Agent, Family, Lab, Metrics, Point, Thresholds, eventually, skip};
 
 /// Far below what a burst asks for, far above what the host itself has.
 const LIMITS: [u64; 3] = [64, 128, 128];
@@ -262,5 +262,50 @@ fn a_deleted_pod_stays_in_the_node_totals_and_a_new_one_is_named() {
         ensure(grown >= 50, || format!("grew by {grown}"))
     });
     a_pod_made_after_the_agent_is_named(&lab, &agent);
+    agent.stop_cleanly();
+}
+
+/// A timer that solicits an IPv6 neighbour needs an entry too. If it interrupts the program, the kernel does not run that again.
+#[test]
+fn refusals_that_the_kernel_skips_are_reported_as_misses() {
+    let (mut lab, family) = (Lab::new(), Family::V6);
+    let pod = lab.pod("greedy", 1, 1);
+    for (key, value) in [("retrans_time_ms", "20"), ("mcast_solicit", "1000")] {
+        pod.netns
+            .sysctl(&format!("ipv6/neigh/{DEVICE}/{key}"), value);
+    }
+    let (agent, before) = Point::begin(&[]);
+    let limits = Thresholds::set(lab.lock(), LIMITS);
+    let end = Instant::now() + Duration::from_secs(15);
+    while skipped_runs(&agent.metrics(), &before.metrics) == 0 && Instant::now() < end {
+        for _ in 0..20 {
+            burst(&pod, family, FIRST_SILENT, BURST);
+        }
+    }
+    drop(limits);
+    pod.netns
+        .ip(&format!("-6 neigh flush dev {DEVICE} nud all"));
+
+    let after = eventually(Duration::from_secs(10), || {
+        let after = Point::take(&agent, &before)?;
+        after.compare(&before).map(|()| after)
+    });
+    let creations = |point: &Point| {
+        point
+            .kernel
+            .iter()
+            .map(|of| of.allocs + of.table_fulls)
+            .sum::<u64>()
+    };
+    let counted = after.metrics.growth(&before.metrics, NODE_CREATES, &[]);
+    let missing = creations(&after) - creations(&before) - counted;
+    let skipped = skipped_runs(&after.metrics, &before.metrics);
+    assert!(
+        skipped <= missing,
+        "{skipped} misses, but only {missing} creations are missing"
+    );
+    if skipped == 0 {
+        skip("this kernel has skipped no run; before 6.1 it never does");
+    }
     agent.stop_cleanly();
 }
