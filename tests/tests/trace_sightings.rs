@@ -32,6 +32,8 @@ impl Capture {
             "-c",
             "2000",
             "--immediate-mode",
+            // A package that is only unpacked has no user of its own.
+            "--relinquish-privileges=root",
             "tcp or udp",
         ]);
         let mut child = netns.run(|| {

@@ -80,6 +80,10 @@ const TOOLS: &[Tool] = &[
         package: "dnsperf",
     },
     Tool {
+        program: "tcpdump",
+        package: "tcpdump",
+    },
+    Tool {
         program: "tmux",
         package: "tmux",
     },
