@@ -5,11 +5,14 @@ use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
 use tests::entries::entries;
-use tests::neigh::{BURST_COMM, FIRST_SILENT, burst, table_fulls, thresholds};
+use tests::neigh::{
+    BURST_COMM, FIRST_SILENT, Statistics, burst, statistics, table_fulls, thresholds,
+};
 use tests::netns::{DEVICE, Pod};
-use tests::point::{NODE_CREATES, POD_CREATES, POD_ENTRIES, skipped_runs, within};
+use tests::point::{CREATION, NODE_CREATES, POD_CREATES, POD_ENTRIES, skipped_runs, within};
 use tests::router::without_entry;
 use tests::snmp::unreachables_sent;
+use tests::unseen::Unseen;
 use tests::wait::{ensure, patient};
 use tests::{Agent, Family, Lab, Metrics, Point, Thresholds, eventually, skip};
 
@@ -274,10 +277,16 @@ fn refusals_that_the_kernel_skips_are_reported_as_misses() {
         pod.netns
             .sysctl(&format!("ipv6/neigh/{DEVICE}/{key}"), value);
     }
-    let (agent, before) = Point::begin(&[]);
+    // The flood overruns the trace of a `Point`. This one leaves out the sender, whose events the kernel never hides.
+    let unseen = Unseen::watch(&[(CREATION, &format!("comm != \"{BURST_COMM}\""))]);
+    let creations = |tables: [Statistics; 2]| -> u64 {
+        tables.iter().map(|of| of.allocs + of.table_fulls).sum()
+    };
+    let (agent, begun) = Point::begin(&[]);
+    let (kernel, before) = (begun.kernel, begun.metrics);
     let limits = Thresholds::set(lab.lock(), LIMITS);
     let end = Instant::now() + Duration::from_secs(15);
-    while skipped_runs(&agent.metrics(), &before.metrics) == 0 && Instant::now() < end {
+    while skipped_runs(&agent.metrics(), &before) == 0 && Instant::now() < end {
         for _ in 0..20 {
             burst(&pod, family, FIRST_SILENT, BURST);
         }
@@ -286,24 +295,13 @@ fn refusals_that_the_kernel_skips_are_reported_as_misses() {
     pod.netns
         .ip(&format!("-6 neigh flush dev {DEVICE} nud all"));
 
-    let after = eventually(Duration::from_secs(10), || {
-        let after = Point::take(&agent, &before)?;
-        after.compare(&before).map(|()| after)
+    let skipped = eventually(Duration::from_secs(10), || {
+        let after = agent.metrics();
+        let asked = creations(Family::ALL.map(statistics)) - creations(kernel);
+        let counted = after.growth(&before, NODE_CREATES, &[]);
+        let skipped = skipped_runs(&after, &before);
+        within(counted + skipped, asked, || unseen.count()).map(|()| skipped)
     });
-    let creations = |point: &Point| {
-        point
-            .kernel
-            .iter()
-            .map(|of| of.allocs + of.table_fulls)
-            .sum::<u64>()
-    };
-    let counted = after.metrics.growth(&before.metrics, NODE_CREATES, &[]);
-    let missing = creations(&after) - creations(&before) - counted;
-    let skipped = skipped_runs(&after.metrics, &before.metrics);
-    assert!(
-        skipped <= missing,
-        "{skipped} misses, but only {missing} creations are missing"
-    );
     if skipped == 0 {
         skip("this kernel has skipped no run; before 6.1 it never does");
     }
