@@ -105,10 +105,8 @@ impl Point {
     }
 
     /// Compares growth since `before`, for both families: creations by result, of the node and of
-    /// all pods together, with what the kernel counted, but for those that it showed to no program, or for which it skipped
-    /// tracer's.
+    /// all pods together, with what the kernel counted, but for those that it showed to no program.
     pub fn compare(&self, before: &Self) -> Result<(), String> {
-        let skipped = skipped_runs(&self.metrics, &before.metrics);
         for (index, family) in Family::ALL.into_iter().enumerate() {
             let (kernel, then) = (self.kernel[index], before.kernel[index]);
             let label = family.label();
@@ -123,10 +121,8 @@ impl Point {
                 ensure(node == pods, || {
                     format!("{labels:?}: {node} creations of the node, {pods} of pods")
                 })?;
-                within(node, expected, || {
-                    self.hidden.creations(family, result) + skipped
-                })
-                .map_err(|why| format!("creations {labels:?}: {why}"))?;
+                within(node, expected, || self.hidden.creations(family, result))
+                    .map_err(|why| format!("creations {labels:?}: {why}"))?;
             }
             let own = [
                 (
@@ -231,11 +227,6 @@ const REMOVAL: &str = "neigh/neigh_cleanup_and_release";
 const DROP: &str = "skb/kfree_skb";
 /// Why a packet dies whose neighbour could not be made.
 const REFUSED: &str = "NEIGH_CREATEFAIL";
-
-/// How often the kernel has skipped the hook `neigh` between two scrapes, because a softirq had interrupted its program.
-pub fn skipped_runs(now: &Metrics, before: &Metrics) -> u64 {
-    now.growth(before, "tracer_program_misses_total", &[("hook", "neigh")])
-}
 
 /// A family as the trace has it.
 fn number(family: Family) -> (&'static str, &'static str) {

@@ -66,6 +66,7 @@ fn all_hooks_attribute_failures_to_the_right_pod() {
         old.netns.sysctl(&key, "3600");
         add(&old, family, 1000..1000 + STALE, "stale");
         // An emulated machine may stand still during the burst. Entries that failed by then would make room for more.
+        // Their timers could also interrupt the program, so that the kernel skips it.
         let key = format!("{}/neigh/{DEVICE}/retrans_time_ms", family.label());
         greedy.netns.sysctl(&key, "600000");
     }

@@ -9,7 +9,7 @@ use tests::neigh::{
     BURST_COMM, FIRST_SILENT, Statistics, burst, statistics, table_fulls, thresholds,
 };
 use tests::netns::{DEVICE, Pod};
-use tests::point::{CREATION, NODE_CREATES, POD_CREATES, POD_ENTRIES, skipped_runs, within};
+use tests::point::{CREATION, NODE_CREATES, POD_CREATES, POD_ENTRIES, within};
 use tests::router::without_entry;
 use tests::snmp::unreachables_sent;
 use tests::unseen::Unseen;
@@ -268,6 +268,10 @@ fn a_deleted_pod_stays_in_the_node_totals_and_a_new_one_is_named() {
     agent.stop_cleanly();
 }
 
+fn skipped_runs(now: &Metrics, before: &Metrics) -> u64 {
+    now.growth(before, "tracer_program_misses_total", &[("hook", "neigh")])
+}
+
 /// A timer that solicits an IPv6 neighbour needs an entry too. If it interrupts the program, the kernel does not run that again.
 #[test]
 fn refusals_that_the_kernel_skips_are_reported_as_misses() {
@@ -277,7 +281,7 @@ fn refusals_that_the_kernel_skips_are_reported_as_misses() {
         pod.netns
             .sysctl(&format!("ipv6/neigh/{DEVICE}/{key}"), value);
     }
-    // The flood overruns the trace of a `Point`. This one leaves out the sender, whose events the kernel never hides.
+    // Without the filter, the flood would overrun the trace. The kernel hides none of the sender's events.
     let unseen = Unseen::watch(&[(CREATION, &format!("comm != \"{BURST_COMM}\""))]);
     let creations = |tables: [Statistics; 2]| -> u64 {
         tables.iter().map(|of| of.allocs + of.table_fulls).sum()
