@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::thread::spawn;
-use std::time::Duration;
+use std::thread::{sleep, spawn};
+use std::time::{Duration, Instant};
 
 use tests::Family;
 use tests::dns::experience::{At, Counted, Stage};
@@ -392,7 +392,42 @@ fn an_icmp_error_ends_all_lookups_of_its_socket() {
     }
     let mut stage = Stage::new();
     many(&mut stage, "unreachable-0", false, BOTH_UNREACHABLE);
+
+    // On a busy node, the second query leaves late. One that leaves much later belongs to another call.
+    let server = stage.address(Scripted, Family::V4);
+    let mut pods = (0..10).map(|n| stage.pod(&format!("busy{n}")));
+    let busy = pods.find(|pod| ask_after_error(pod, server, 20) < Duration::from_millis(200));
+    let (busy, later) = (
+        busy.expect("the lab failed: each try took too long"),
+        stage.pod("later"),
+    );
+    ask_after_error(&later, server, 400);
+    let one_times_out = Counted::lookups(&[("unreachable", 1), ("timeout", 1)])
+        .failed(&[("port_unreachable", 1), ("no_answer", 1)]);
+    stage.settle(1, &[(&busy, BOTH_UNREACHABLE), (&later, one_times_out)]);
     stage.agent.stop_cleanly();
+}
+
+/// Gets an ICMP error for one query, pauses, and sends a query that gets no reply. Returns how long all that took.
+fn ask_after_error(pod: &Pod, server: IpAddr, pause_ms: u64) -> Duration {
+    pod.netns.run(|| {
+        let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+        socket.connect((server, 53)).unwrap();
+        socket
+            .set_read_timeout(Some(Duration::from_secs(5)))
+            .unwrap();
+        let start = Instant::now();
+        socket
+            .send(&query(1, QUERY, "unreachable-0-first.test", A))
+            .unwrap();
+        let error = socket.recv(&mut [0; 512]).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::ConnectionRefused, "the lab failed");
+        sleep(Duration::from_millis(pause_ms)); // the pause is what is tested
+        socket
+            .send(&query(2, QUERY, "drop-second.test", A))
+            .unwrap();
+        start.elapsed()
+    })
 }
 
 /// When a DNS server is gone, all its clients get an error at the same time.

@@ -201,8 +201,10 @@ fn stands_ns(outcome: u8) -> u64 {
     }
 }
 
-/// The two queries of one call to the resolver are sent within this time. Nanoseconds.
-const SAME_CALL_NS: u64 = 10_000_000;
+/// The two queries of one call to the resolver are sent within this time. Nanoseconds. If the error for the first query
+/// interrupts glibc's `sendmmsg`, it sends the second by itself, and may wait for a CPU in between. A throttled container may
+/// wait for 100 ms.
+const SAME_CALL_NS: u64 = 200_000_000;
 
 /// The ICMP error that the lookup's socket got.
 #[inline(always)]
