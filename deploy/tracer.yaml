@@ -220,7 +220,7 @@ spec:
       # The agent finds a pod's network namespace by the pod's processes.
       hostPID: true
       enableServiceLinks: false
-      # The agent ends within 5 s, or within 15 s if the API server does not answer.
+      # An agent that is stopped waits up to 12 s for the API server, to learn whether it is being uninstalled.
       terminationGracePeriodSeconds: 20
       nodeSelector:
         kubernetes.io/os: linux

@@ -103,6 +103,9 @@ pub struct Snapshot {
     /// Only in an observation: how many entries of `connects_by_server` were left out for its size, and are in no sum.
     #[serde(default, skip_serializing_if = "crate::peer_counts::is_zero")]
     pub connects_omitted: u64,
+    /// Only in an observation about a node or the cluster: true if the node had calls in the window, even if they are left out.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub had_calls: bool,
     /// The UDP traffic of the window other than DNS. `None` if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub datagrams: Option<Vec<Datagrams>>,
@@ -128,6 +131,20 @@ impl Snapshot {
     /// When the agent began to look; an older one does not report it, and counts from there.
     pub fn watched_since(&self) -> SystemTime {
         self.watched_since.known().unwrap_or(*self.since)
+    }
+
+    /// True if the node or one of its pods made or got a call in the window. Probes count.
+    pub fn has_calls(&self) -> bool {
+        let total = &self.total;
+        let has_attempts = |signal: Signal| {
+            total.failure_ratio.get(signal.name()).is_some()
+                || total.recent_attempts.get(signal.name()) > Some(&0)
+        };
+        self.had_calls
+            || [Signal::Dns, Signal::Connect].into_iter().any(has_attempts)
+            || self.flows.iter().flatten().next().is_some()
+            || self.datagrams.iter().flatten().next().is_some()
+            || self.lookups_by_server.iter().flatten().next().is_some()
     }
 }
 

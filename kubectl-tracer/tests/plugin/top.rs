@@ -65,6 +65,18 @@ fn table_has_the_findings_of_why_also_with_an_older_agent() {
 }
 
 #[test]
+fn table_has_the_doubts_of_why() {
+    let name = "datagrams-miss-host-port.recording.gz";
+    let file = tracer_diagnosis::recordings::cluster_folder().join(name);
+    let (cluster, from) = (with_nodes(1), format!("--from {}", file.display()));
+    let table = cluster.text(&format!("top --once {from}"));
+    let verdict = cluster.verdict(&from);
+    let doubts = verdict["doubts"].as_array().unwrap();
+    let is_shown = |doubt: &serde_json::Value| table.contains(doubt.as_str().unwrap());
+    assert!(!doubts.is_empty() && doubts.iter().all(is_shown), "{table}");
+}
+
+#[test]
 fn refreshes_start_no_process_and_the_saved_recording_has_the_findings() {
     let cluster = with_faults(|_| None);
     let mut terminal = Terminal::open(&cluster, "top --interval 100ms --node-timeout 120");

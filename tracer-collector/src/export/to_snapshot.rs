@@ -151,6 +151,7 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
         },
         flows: None,
         flows_omitted: 0,
+        had_calls: false,
         connects_by_server: None,
         connects_omitted: 0,
         datagrams: None,

@@ -231,8 +231,8 @@ pub struct Watched {
     pub lookups: bool,
     /// The same for the hook `tcp`.
     pub connections: bool,
-    /// Whether a pod, a workload, a Service or a namespace made or got any call. Probes and calls inside a pod do not count. Missing
-    /// for other subjects, and if an older agent does not report it.
+    /// Whether the subject made or got any call. Probes and calls inside a pod count only for a node and the cluster. Missing if an
+    /// older agent does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calls_seen: Option<bool>,
     /// True if it has only such calls.
@@ -313,8 +313,12 @@ pub fn unknown_pods<'a>(cluster: &Cluster<'a>, node: Node<'a>) -> impl Iterator<
 
 fn has_calls(cluster: &Cluster, question: &Question, ledger: &Ledger) -> Option<bool> {
     let (scope, connections) = (question.scope, &cluster.connections);
-    if !scope.is_specific() && scope.namespace().is_none() || !connections.are_known() {
+    if !connections.are_known() {
         return None;
+    }
+    if scope.has_all_tenants() {
+        let mut asked = cluster.nodes.iter().filter(|of| scope.has_node(of.name));
+        return Some(asked.any(|of| of.evidence.counters.snapshot.has_calls()));
     }
     let is_caller = scope.service().is_none();
     let pods: HashSet<&str> = connections.all().map(|(_, flow)| &*flow.pod).collect();

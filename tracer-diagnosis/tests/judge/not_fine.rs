@@ -14,6 +14,7 @@ use tracer_model::{
     observation::{LIMIT, Observation},
     question::{Scope, Subject},
     recording::Recording,
+    snapshot::Figures,
 };
 
 fn load(folder: &Path, name: &str) -> Answers {
@@ -145,6 +146,35 @@ fn the_state_is_unknown_without_evidence() {
     }
     let verdict = ask(&of_cluster("nothing-sent"), &["namespace=empty"]);
     assert_eq!(verdict.health, Health::Unknown);
+}
+
+#[test]
+fn a_node_is_fine_only_if_it_had_a_call() {
+    let (mut snapshot, _) = recordings::load("pool-watches-idle");
+    snapshot.total = Figures::default();
+    snapshot.pods.clear();
+    (snapshot.connects_by_server, snapshot.datagrams) = (None, None);
+    snapshot.lookups_by_server = None;
+    let flows = snapshot.flows.as_mut().unwrap();
+    flows.truncate(1);
+    flows[0].traffic = serde_json::from_value(serde_json::json!({"answers": 9})).unwrap();
+    let node = format!("node={}", snapshot.node);
+    // An agent sends no healthy flow for a question about the cluster.
+    for expected in [Health::Fine, Health::Unknown] {
+        assert_eq!(judge(&snapshot, &[], None).health, expected);
+        let observation = Observation {
+            snapshot: snapshot.clone(),
+            ..Observation::default()
+        };
+        let answers = Answers {
+            observations: vec![Answer::of(observation)],
+            ..Answers::default()
+        };
+        for subject in ["all", &node] {
+            assert_eq!(ask(&answers, &[subject]).health, expected, "{subject}");
+        }
+        snapshot.flows = Some(Vec::new());
+    }
 }
 
 #[test]

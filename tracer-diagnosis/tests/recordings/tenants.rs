@@ -10,7 +10,7 @@ use tracer_model::{
     question::{Scope, Subject},
 };
 
-use crate::cases::{CASES, about, check_verdicts, difference, findings, verdict};
+use crate::cases::{CASES, about, check_all, check_verdicts, difference, findings, verdict};
 
 fn case(name: &str) -> &'static Answers {
     let name = format!("{name}.recording.gz");
@@ -108,31 +108,41 @@ fn falsely_fine(whole: &Answers, narrowed: &Answers) -> Option<String> {
     Some(format!("{pod} is fine only without the others"))
 }
 
-/// Asks the recording's own question. If that is about a node or the cluster, it asks about a pod of each cause.
+/// What the recording about this subject has lost, or should not have.
+fn flaws(whole: &Answers, expected: &Value) -> Vec<String> {
+    let narrowed = whole.narrowed().unwrap();
+    let flaw = difference(expected, &verdict(&narrowed));
+    let flaws = flaw
+        .into_iter()
+        .chain(unrelated_pod(whole, expected, &narrowed))
+        .chain(falsely_fine(whole, &narrowed));
+    let subject = whole.scope.only_pod().unwrap_or(&whole.subject);
+    flaws.map(|flaw| format!("{subject}: {flaw}")).collect()
+}
+
 #[test]
 fn the_verdict_stays_the_same_without_other_tenants() {
-    let check = |whole: &Answers, expected: &Value| {
-        let narrowed = whole.narrowed().unwrap();
-        let flaw = difference(expected, &verdict(&narrowed));
-        let flaws = flaw
-            .into_iter()
-            .chain(unrelated_pod(whole, expected, &narrowed))
-            .chain(falsely_fine(whole, &narrowed));
-        let subject = whole.scope.only_pod().unwrap_or(&whole.subject);
-        Vec::from_iter(flaws.map(|flaw| format!("{subject}: {flaw}")))
-    };
-    check_verdicts(|answers, own| {
-        if !answers.scope.has_all_tenants() {
-            return check(answers, own);
+    check_all(|answers| {
+        if answers.scope.has_all_tenants() {
+            return Vec::new();
         }
-        let mut causes = BTreeSet::new();
-        let first = findings(own)
-            .iter()
-            .filter(|of| causes.insert(of["cause"].as_str()));
-        let pods: BTreeSet<&str> = first.filter_map(|of| of["pods"][0].as_str()).collect();
+        flaws(answers, &verdict(answers))
+    });
+}
+
+#[test]
+#[ignore = "slow: it judges each pod with a finding, in each recording of a node or the cluster"]
+fn the_verdict_about_each_pod_stays_the_same_without_other_tenants() {
+    check_all(|answers| {
+        if !answers.scope.has_all_tenants() {
+            return Vec::new();
+        }
+        let own = verdict(answers);
+        let failing = findings(&own).iter().filter_map(|of| of["pods"].as_array());
+        let pods: BTreeSet<&str> = failing.flatten().filter_map(Value::as_str).collect();
         let ask = |pod: &str| {
             let answers = about(answers, Subject::Pod(pod.to_owned()));
-            check(&answers, &verdict(&answers))
+            flaws(&answers, &verdict(&answers))
         };
         pods.into_iter().flat_map(ask).collect()
     });

@@ -89,6 +89,8 @@ impl Observation {
     pub fn with_line(recording: Recording, scope: &Scope, limit: usize) -> (Self, String) {
         let limit = limit.clamp(LEAST_LIMIT, LIMIT);
         let mut observation = Self::whole(recording);
+        observation.snapshot.had_calls =
+            scope.has_all_tenants() && observation.snapshot.has_calls();
         if !scope.is_specific() {
             observation.remove_protocol_errors();
             observation.snapshot.node_facts.destinations.clear();

@@ -36,7 +36,7 @@ dnsPolicy: ClusterFirstWithHostNet
 hostPID: true
 {{- end }}
 enableServiceLinks: false
-# The agent ends within 5 s, or within 15 s if the API server does not answer.
+# An agent that is stopped waits up to 12 s for the API server, to learn whether it is being uninstalled.
 terminationGracePeriodSeconds: 20
 {{- with .Values.nodeSelector }}
 nodeSelector:
