@@ -2,10 +2,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, Write};
+use std::path::Path;
+use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::spawn;
 use std::time::Duration;
 
+use crate::process::check;
 use crate::wait::check_interrupt;
 
 /// The right to change what the whole host shares; one test at a time has it, over all processes.
@@ -62,6 +65,15 @@ impl HostLock {
             }
         }
         self.note("");
+        // Its namespaces have the addresses of the next pods, so an agent could not tell who sends a packet.
+        for entry in fs::read_dir("/run/netns").into_iter().flatten().flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let owner = name.strip_prefix("tt").and_then(|of| of.split_once('-'));
+            let pid = owner.and_then(|(pid, _)| pid.parse::<u32>().ok());
+            if pid.is_some_and(|pid| !Path::new(&format!("/proc/{pid}")).exists()) {
+                check(Command::new("ip").args(["netns", "delete", &name]));
+            }
+        }
     }
 
     fn note(&mut self, text: &str) {
@@ -74,7 +86,7 @@ impl HostLock {
 }
 
 /// True if other tests run at the same time. This one then has its own network namespace, cgroup and `/run`, and so its own
-/// lock (`xtask/src/test/sandbox.rs`).
+/// lock (`tests/sandbox.sh`).
 pub fn is_sandboxed() -> bool {
     std::env::var_os("TRACER_SANDBOX").is_some()
 }
@@ -83,7 +95,7 @@ pub fn is_sandboxed() -> bool {
 pub fn require_whole_kernel() {
     assert!(
         !is_sandboxed(),
-        "this test needs the whole kernel: add it to tests/exclusive.txt"
+        "this test needs the whole kernel: move it into a module `alone`"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Reports tests that cannot check what they are for. libtest shows such a test as passed, so `cargo xtask test` counts
+//! Reports tests that cannot check what they are for. libtest shows such a test as passed, so `cargo xtask test` lists
 //! these lines.
 
 use std::io::{self, Write as _};

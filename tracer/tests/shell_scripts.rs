@@ -1,4 +1,4 @@
-//! The shell scripts in `deploy`.
+//! The shell scripts in `deploy`, and the tests' sandbox.
 
 #[path = "../../tracer-collector/src/skip.rs"]
 mod skip;
@@ -12,7 +12,7 @@ fn the_shell_scripts_pass_shellcheck() {
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy"))
         .args(["--norc", "kubectl-tracer"])
         .args(["debian/postinst", "debian/postrm", "debian/prerm"])
-        .arg("node-problem-detector/tracer.sh");
+        .args(["node-problem-detector/tracer.sh", "../tests/sandbox.sh"]);
     let said = match shellcheck.output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             skip::skip("shellcheck is not installed");

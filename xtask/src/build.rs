@@ -4,7 +4,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
-    sync::atomic::{AtomicBool, Ordering},
 };
 
 use anyhow::{Context as _, Result};
@@ -66,16 +65,6 @@ pub fn build_quick() -> Result<PathBuf> {
 /// dependencies from the selection, and compiles them again for each other one.
 pub const WORKSPACE: [&str; 3] = ["--workspace", "--exclude", "tracer-ebpf"];
 
-/// The crates in which the tests spend most of their time.
-const HOT_CRATES: [&str; 3] = ["tracer-collector", "tracer-diagnosis", "tracer-model"];
-
-static IS_OPTIMIZED: AtomicBool = AtomicBool::new(false);
-
-/// From now on, builds for tests optimize [`HOT_CRATES`]. That pays only if all tests run. Cargo keeps both kinds of build.
-pub fn optimize() {
-    IS_OPTIMIZED.store(true, Ordering::Relaxed);
-}
-
 /// `cargo VERB` for a build for tests.
 pub fn workspace(verb: &str, arch: Arch) -> Command {
     let mut cargo = for_tests(verb, arch);
@@ -89,18 +78,8 @@ pub fn workspace(verb: &str, arch: Arch) -> Command {
 /// and their dependencies again.
 pub fn for_tests(verb: &str, arch: Arch) -> Command {
     let mut cargo = cross::cargo(verb, arch);
-    if IS_OPTIMIZED.load(Ordering::Relaxed) {
-        // `compile.sh` optimizes the crates with this setting. Functions are inlined only within one unit.
-        cargo.args(
-            HOT_CRATES.map(|name| format!("--config=profile.dev.package.{name}.codegen-units=1")),
-        );
-    }
     if let Some(clippy) = clippy_driver().filter(|_| arch == Arch::HOST) {
-        cargo.env(
-            "RUSTC_WORKSPACE_WRAPPER",
-            sh::root().join("xtask/compile.sh"),
-        );
-        cargo.env("TRACER_CLIPPY", clippy);
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", clippy);
     }
     if arch == Arch::HOST {
         cargo.env("TRACER_TEST_NO_PIE", "1");
@@ -128,20 +107,9 @@ pub fn build_for_tests(arch: Arch) -> Result<()> {
         return sh::run(cross::cargo("build", arch).args(examples))
             .context("the examples could not be built");
     }
-    build_for_host(&["--bin", PLUGIN])
-}
-
-/// The same for this machine, together with the end-to-end tests. One build keeps all CPUs busy, while two would each end
-/// with one large crate. The plugin is left to the build of the unit tests, because the first tests do not need it.
-pub fn build_with_tests() -> Result<()> {
-    build_for_host(&["--test", "e2e"])
-}
-
-fn build_for_host(more: &[&str]) -> Result<()> {
     ebpf::ensure_current()?;
-    let targets = ["--bin", "tracer", "--example", "schema_7"];
-    sh::run(workspace("build", Arch::HOST).args(targets).args(more))
-        .context("the binary could not be built")
+    let targets = ["--bin", "tracer", "--example", "schema_7", "--bin", PLUGIN];
+    sh::run(workspace("build", Arch::HOST).args(targets)).context("the binary could not be built")
 }
 
 /// Builds only the kubectl plugin that the tests run.

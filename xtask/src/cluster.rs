@@ -10,7 +10,6 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 
 use crate::{
-    arch::Arch,
     build,
     setup::{cluster_programs::Programs, mcp_sdk, real_programs},
     sh,
@@ -44,19 +43,6 @@ fn exec(command: &mut Command) -> Result<()> {
     Err(error).with_context(|| format!("failed to start `{}`", sh::shown(command)))
 }
 
-/// Two lists of scene names, as the results show them: the scenes that need a quiet machine, and all others.
-pub fn scene_names() -> Result<[Vec<String>; 2]> {
-    let program = build::build_cluster_tests()?;
-    let list = |flags: &[&str]| -> Result<Vec<String>> {
-        let mut command = Command::new(&program);
-        let names = sh::output(command.args(["cluster", "--list"]).args(flags))?;
-        Ok(names.lines().map(str::to_owned).collect())
-    };
-    let (quiet, mut others) = (list(&["--quiet-scenes"])?, list(&[])?);
-    others.retain(|name| !quiet.contains(name));
-    Ok([quiet, others])
-}
-
 /// Downloads what all scenes need. Returns the reason if the cluster's programs are not available.
 pub fn prepare() -> Result<Option<String>> {
     if let Err(reason) = Programs::ensure(None)? {
@@ -74,16 +60,4 @@ pub fn prepare_healthy() -> Result<Option<String>> {
     }
     let is_missing = real_programs::ensure()?.is_none();
     Ok(is_missing.then(|| real_programs::UNAVAILABLE.to_owned()))
-}
-
-/// Plays one cell of the grid of cards: a silent DNS server behind VMware's card, whose driver frees each sent packet like a
-/// drop. The programs must be built already.
-pub fn play_card() -> Result<()> {
-    let cell = "020-vmxnet3-no_offloads-plain-routes-tap-portmap-lookups-request-silent_server";
-    sh::run(
-        Command::new(build::build_score()?)
-            .args(["cards", "--seed", "1", cell])
-            .env("TRACER_BIN", build::tested_binary(Arch::HOST))
-            .env("KUBECTL_TRACER_BIN", build::tested_plugin()),
-    )
 }

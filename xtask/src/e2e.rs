@@ -1,6 +1,5 @@
-//! The end-to-end tests, as this kernel and the virtual machines run them: one binary, with a module for each file
-//! of `tests/tests`. On this kernel each test runs in a process of its own, and in the machines each file, so that a
-//! crash, or what a failed test leaves running, does not reach the others.
+//! The end-to-end tests, as the virtual machines run them: one binary, with a module for each file of `tests/tests`.
+//! Each file runs in a process of its own, so that a crash, or what a failed test leaves running, does not reach the others.
 
 use std::{
     collections::BTreeMap,
@@ -12,11 +11,6 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::{arch::Arch, build::workspace, sh};
-
-/// Up to so many failed end-to-end tests are run again, once: their labs are real, and a machine that lets
-/// them wait, or hides an event from programs (`tests/src/unseen.rs`), can spoil one. What passes
-/// then is named as flaky; more than so many are no accident.
-pub const RUN_AGAIN: usize = 3;
 
 /// The binary, and what to run of it.
 #[derive(Debug, PartialEq, Eq)]

@@ -71,10 +71,9 @@ pub fn require_current() -> Result<()> {
     Ok(())
 }
 
-/// Downloads all that [`verify_committed`] needs.
-pub fn download() -> Result<()> {
-    // Cargo plans the build, including the standard library, and compiles nothing.
-    sh::quietly(cargo(&setup::ensure()?)?.args(["--unit-graph", "-Zunstable-options"]))
+/// The SHA-256 of the object.
+pub fn sha256() -> Result<String> {
+    sh::sha256(&disk::read(object())?)
 }
 
 /// Fails if the committed object is not what its sources make. The user's cache remembers a success, so this compiles only
@@ -145,7 +144,7 @@ fn why_stale() -> Result<Option<&'static str>> {
     };
     Ok(if recorded.inputs != inputs()? {
         Some("the sources of the eBPF object have changed since it was built")
-    } else if recorded.object != sh::sha256(&disk::read(object())?)? {
+    } else if recorded.object != sha256()? {
         Some("the eBPF object is not the one that its record describes")
     } else {
         None

@@ -18,7 +18,7 @@ mod verdicts;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use xtask::{arch, build, disk, dist, e2e, ebpf, manifests, setup, sh, tests_lock, vm};
+use xtask::{arch, build, disk, dist, ebpf, manifests, setup, sh, tests_lock, vm};
 
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask", about = "tracer's developer commands")]
@@ -39,8 +39,8 @@ enum Verb {
         #[arg(last = true)]
         args: Vec<String>,
     },
-    /// Format check, lints, unit tests, end-to-end tests on this kernel and in a cluster, and the core of them in virtual
-    /// machines; without root the machines run them alone. `--quick` runs the core in minutes
+    /// Format check, lints, unit tests, and end-to-end tests on this kernel and in a cluster; without root, virtual machines
+    /// run those. `--all` adds the slow tests and other kernels
     Test(test::Options),
     /// End-to-end tests in virtual machines with other kernels; needs no root. TRACER_BIN=PATH
     /// tests another binary
@@ -50,8 +50,7 @@ enum Verb {
     /// Test the chart and the agent in a real Kubernetes cluster of three nodes; needs root. TRACER_BIN=PATH tests
     /// another binary
     Cluster(cluster::Arguments),
-    /// Inject the network faults of public benchmarks into that cluster, and grade the verdicts; needs root.
-    /// TRACER_BIN=PATH grades another binary
+    /// Play a sample from a grid of faults, and grade the verdicts; needs root. TRACER_BIN=PATH grades another binary
     Score(cluster::Arguments),
     /// Judge all recordings with another commit and with the work tree, and list the causes that were lost, gained or
     /// moved. TRACER_BIN=PATH replaces the work tree

@@ -1,49 +1,13 @@
-//! The format check and clippy.
+//! The checks that the build for tests does not make by itself.
 
-use std::{collections::BTreeSet, process::Command};
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::Value;
 
-use crate::{arch::Arch, build, sh};
+use crate::{build, sh};
 
 pub fn format() -> Result<()> {
     sh::run(sh::cargo().args(["fmt", "--all", "--check"])).context("run `cargo fmt --all`")
-}
-
-/// Fails on any warning. clippy has compiled most targets already ([`build::workspace`]), and cargo repeats their warnings.
-pub fn clippy() -> Result<()> {
-    let mut cargo = build::workspace("build", Arch::HOST);
-    // Not `--all-targets`, which would replace the xtask that is running.
-    cargo.args(["--tests", "--benches", "--examples"]);
-    require_no_warnings(cargo)?;
-    clippy_ebpf()
-}
-
-/// Runs a build for tests, and fails if it has warnings.
-pub fn require_no_warnings(mut cargo: Command) -> Result<()> {
-    build::clippy_driver().context("clippy-driver is not in the folder of cargo")?;
-    let output = cargo
-        .arg("--message-format=json")
-        .output()
-        .context("failed to start cargo")?;
-    let messages = diagnostics(&String::from_utf8_lossy(&output.stdout));
-    ensure!(messages.is_empty(), "\n{}", String::from_iter(messages));
-    ensure!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(())
-}
-
-/// The compiler's warnings and errors among cargo's messages.
-fn diagnostics(messages: &str) -> BTreeSet<String> {
-    let text = |line: &str| {
-        let message: Value = serde_json::from_str(line).ok()?;
-        Some(message["message"]["rendered"].as_str()?.to_owned())
-    };
-    messages.lines().filter_map(text).collect()
 }
 
 /// Fails if another package or a test turns on a feature in one of tracer's dependencies. Users build tracer alone: it

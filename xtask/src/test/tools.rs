@@ -135,12 +135,6 @@ pub fn for_host() -> Result<()> {
     setup::kubernetes::Kubernetes::ensure().map(drop)
 }
 
-/// The same for `--quick`.
-pub fn for_quick() -> Result<()> {
-    setup::real_programs::ensure_packages()?;
-    setup::ensure_tools(TOOLS)
-}
-
 /// Installs nothing: virtual machines fetch what they need, except for what the tests find in the cache.
 pub fn for_machines() -> Result<()> {
     setup::unpacked::ensure(ETCD)

@@ -14,6 +14,7 @@ mod layer;
 mod machine;
 mod modules;
 mod node;
+pub mod passed;
 mod plan;
 mod results;
 mod run;
@@ -30,7 +31,7 @@ use std::{
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use self::kernel::Kernel;
+use self::{kernel::Kernel, passed::KERNELS};
 pub use self::{
     kernel::Wanted,
     layer::Layers,
@@ -44,10 +45,6 @@ use crate::{
     setup::{Tool, cross},
     sh,
 };
-
-/// Debian's kernels that are booted where none is named: the oldest that its users run, and the
-/// newest that its stable release offers.
-const KERNELS: &[&str] = &["6.1", "6.12"];
 
 /// What the tests call; of the other programs only those on [`suite`]'s list have need.
 const TOOLS: &[Tool] = &[
@@ -135,7 +132,7 @@ pub fn run(options: &Options) -> Result<()> {
     };
     let mut kernels = Kernels::ensure(options.arch, &options.kernels)?;
     kernels.layers.cpus = options.cpus;
-    kernels.test(tests, &tested).map(drop)
+    kernels.test(tests, &tested)
 }
 
 /// Kernels at hand, and what their machines are made of.
@@ -179,11 +176,20 @@ impl Kernels {
         Ok(kernels)
     }
 
-    /// Runs the tests with this binary in them; the tests are built if need be, the binary must be. Returns the flaky tests.
-    pub fn test(&self, tests: Tests<'_>, tested: &Path) -> Result<Vec<String>> {
+    /// Runs the tests with this binary in them; the tests are built if need be, the binary must be.
+    pub fn test(&self, tests: Tests<'_>, tested: &Path) -> Result<()> {
         let done = run::on(&self.found, tests, tested, &self.layers);
         eprint!("{}", not_run(&self.left_out));
-        done
+        done?;
+        // Another binary may hold another object, and a run that renews the verifier's steps does not check them.
+        let is_proof = matches!(tests, Tests::Core)
+            && tested == build::tested_binary(Arch::HOST)
+            && env::var_os("TRACER_BIN").is_none()
+            && !verified::is_renewed();
+        if is_proof {
+            passed::note(self.found.iter().map(|kernel| &*kernel.release))?;
+        }
+        Ok(())
     }
 }
 

@@ -19,30 +19,21 @@ use super::{
     suite::{self, Tests},
     verified,
 };
-use crate::{
-    disk,
-    e2e::{RUN_AGAIN, Suite},
-    sh,
-};
+use crate::{disk, e2e::Suite, sh};
 
 /// A machine without output for this long hangs. Emulated, an agent's start takes half a minute,
 /// and a test may make four.
 const SILENCE: Duration = Duration::from_mins(5);
 
-/// Runs the tests, on two machines at a time. Returns those that passed only their second try, each as `NAME on KERNEL`.
-pub fn on(
-    kernels: &[Kernel],
-    tests: Tests<'_>,
-    tested: &Path,
-    layers: &Layers,
-) -> Result<Vec<String>> {
+/// Runs the tests, on two machines at a time.
+pub fn on(kernels: &[Kernel], tests: Tests<'_>, tested: &Path, layers: &Layers) -> Result<()> {
     let suite = suite::pick(tests, layers)?;
-    let script = |suite: &Suite| guest::of_tests(layers.arch, suite, tested);
     let mut plans = Vec::new();
     for (place, kernel) in kernels.iter().enumerate() {
         let suite = suite.only(|test| tests.runs_on(test, place, kernels.len()));
         let folder = sh::target().join("vm").join(&kernel.release);
-        let plan = Plan::prepare(kernel.clone(), folder, &script(&suite)?, layers)?;
+        let script = guest::of_tests(layers.arch, &suite, tested)?;
+        let plan = Plan::prepare(kernel.clone(), folder, &script, layers)?;
         plans.push((plan, suite));
     }
     let Some((first, _)) = plans.first() else {
@@ -75,7 +66,7 @@ pub fn on(
         let finished = reports.filter(|report| report.results.finished);
         verified::renew(finished.map(|report| report.results.verified.as_str()))?;
     }
-    let (mut failed, mut flaky) = (Vec::new(), Vec::new());
+    let mut failed = Vec::new();
     for (plan, report) in &reports {
         eprintln!("\n{}", plan.kernel);
         let sound = match report {
@@ -85,18 +76,7 @@ pub fn on(
                 false
             }
         };
-        if sound {
-            continue;
-        }
-        if let Ok(report) = report
-            && plan.pass_again(report, &suite, script, accel, layers)?
-        {
-            for name in report.few_failed() {
-                let name = format!("{name} on {}", plan.kernel);
-                eprintln!("  FLAKY   {name}: failed, and passed when run again");
-                flaky.push(name);
-            }
-        } else {
+        if !sound {
             failed.push(format!(
                 "{} (its logs: {})",
                 plan.kernel,
@@ -105,7 +85,7 @@ pub fn on(
         }
     }
     ensure!(failed.is_empty(), "failed on {}", failed.join(", "));
-    Ok(flaky)
+    Ok(())
 }
 
 /// How it went.
@@ -118,27 +98,6 @@ struct Report {
 }
 
 impl Plan {
-    /// True if the few that failed pass in a machine that has just been booted.
-    fn pass_again(
-        &self,
-        report: &Report,
-        suite: &Suite,
-        script: impl Fn(&Suite) -> Result<String>,
-        accel: Accel,
-        layers: &Layers,
-    ) -> Result<bool> {
-        let few = report.few_failed();
-        if few.is_empty() {
-            return Ok(false);
-        }
-        sh::step(format!("{}: run again: {}", self.kernel, few.join(", ")));
-        let suite = suite.only(|test| few.contains(&test));
-        let mut folder = self.folder.clone().into_os_string();
-        folder.push("-again");
-        let plan = Self::prepare(self.kernel.clone(), folder.into(), &script(&suite)?, layers)?;
-        Ok(plan.boot(accel, &suite, layers)?.print())
-    }
-
     fn boot(&self, accel: Accel, suite: &Suite, layers: &Layers) -> Result<Report> {
         let mut qemu = self.machine(accel, layers)?;
         sh::step(format!("booting {} ({accel:?})", self.kernel));
@@ -193,27 +152,6 @@ impl Plan {
 }
 
 impl Report {
-    /// The tests that failed, where nothing else is wrong and they are so few that it may be an accident.
-    fn few_failed(&self) -> Vec<&str> {
-        let results = &self.results;
-        let failed = results
-            .tests
-            .iter()
-            .filter(|test| test.2 == Outcome::Failed);
-        let failed: Vec<_> = failed.map(|(_, test, _)| test.as_str()).collect();
-        let ended = failed.len() + results.count(Outcome::Passed) + results.count(Outcome::Ignored);
-        let is_sound = ended == results.tests.len()
-            && results.finished
-            && self.cut.is_none()
-            && results.faults().is_empty()
-            && results::complaints(&self.console).is_empty();
-        if is_sound && failed.len() <= RUN_AGAIN {
-            failed
-        } else {
-            Vec::new()
-        }
-    }
-
     /// Results by name; whether all is well.
     fn print(&self) -> bool {
         let results = &self.results;
