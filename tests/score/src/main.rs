@@ -1,41 +1,19 @@
-//! `cargo xtask score`: injects network faults into the test cluster, asks as a user would, and grades the verdicts.
-//! `docs/dev/score.md` is the manual.
+//! `cargo xtask score GRID`: injects network faults, asks as a user would, and grades the verdicts.
+//! `docs/dev/grids.md` is the manual.
 
-mod commands;
-mod dns;
-mod envoy;
-mod faults;
-mod grade;
 mod grids;
-mod hosts;
-mod lasting;
-mod nodes;
-mod platforms;
-mod reports;
-mod services;
-mod sets;
-mod stage;
-mod trial;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand, value_parser};
+use clap::{Parser, value_parser};
 use xtask::{sh, vm::Wanted};
 
-use self::grids::{busy, cards, ends, links, lookups, neighbours, places};
+use self::grids::{busy, cards, ends, links, places};
 
-/// Inject the network faults of public benchmarks into the test cluster, and grade the verdicts; needs root.
+/// Inject a sample from a grid of network faults, and grade the verdicts; needs root.
 /// TRACER_BIN=PATH grades another binary
 #[derive(Parser)]
-#[command(bin_name = "cargo xtask score", args_conflicts_with_subcommands = true)]
-struct Cli {
-    #[command(subcommand)]
-    grid: Option<Grid>,
-    #[command(flatten)]
-    sets: sets::Options,
-}
-
-#[derive(Subcommand)]
+#[command(bin_name = "cargo xtask score")]
 enum Grid {
     /// Cause ten faults beside five healthy workloads on busy nodes, and compare every view with the clients' logs
     #[command(
@@ -79,37 +57,23 @@ enum Grid {
         mut_arg("regrade", |regrade| regrade.hide(true))
     )]
     Links(grids::Options),
-    /// Break DNS lookups in ways chosen by a seed, and grade how tracer describes each fault
-    #[command(
-        mut_arg("after", |after| after.default_value("25").value_parser(value_parser!(u64).range(15..=120))),
-        // A cell's number is one byte of its servers' addresses.
-        mut_arg("cells", |cells| cells.value_parser(value_parser!(u16).range(..=255))),
-        mut_arg("network", |network| network.hide(true))
-    )]
-    Lookups(grids::Options),
     /// Lose packets at places chosen by a seed, and grade where tracer locates each loss
     #[command(
         mut_arg("together", |together| together.default_value("8")),
         mut_arg("regrade", |regrade| regrade.hide(true))
     )]
     Places(grids::Options),
-    /// Break ARP, NDP and forwarding entries chosen by a seed, and grade whether tracer names each fault
-    Neighbours(grids::Options),
 }
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    sh::exit_code(match &cli.grid {
-        Some(Grid::Busy(options)) => grids::run(options, busy::play),
-        Some(Grid::Cards { options, kernel }) => {
+    sh::exit_code(match &Grid::parse() {
+        Grid::Busy(options) => grids::run(options, busy::play),
+        Grid::Cards { options, kernel } => {
             grids::run(options, |cells, run| cards::play(cells, run, kernel))
         }
-        Some(Grid::CardsGuest(role)) => cards::guest::run(role),
-        Some(Grid::Ends(options)) => grids::run(options, ends::play),
-        Some(Grid::Links(options)) => grids::run(options, links::play),
-        Some(Grid::Lookups(options)) => grids::run(options, lookups::play),
-        Some(Grid::Places(options)) => grids::run(options, places::play),
-        Some(Grid::Neighbours(options)) => grids::run(options, neighbours::play),
-        None => sets::run(&cli.sets),
+        Grid::CardsGuest(role) => cards::guest::run(role),
+        Grid::Ends(options) => grids::run(options, ends::play),
+        Grid::Links(options) => grids::run(options, links::play),
+        Grid::Places(options) => grids::run(options, places::play),
     })
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask score busy`: independent faults at the same time. `docs/dev/score.md` is the manual.
+//! `cargo xtask score busy`: independent faults at the same time. `docs/dev/grids.md` is the manual.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! `cargo xtask score ends`: breaks servers on routes with different ends, and grades whether tracer names each fault.
-//! `docs/dev/score.md` is the manual. A scene plays cells too, so most of the code is in [`cluster::ends`].
+//! `docs/dev/grids.md` is the manual. A scene plays cells too, so most of the code is in [`cluster::ends`].
 
 use anyhow::Result;
 use clap::ValueEnum as _;

@@ -1,5 +1,5 @@
 //! `cargo xtask score links`: the network loses or delays the packets of one node or one pair, while all pairs have traffic.
-//! `docs/dev/score.md` is the manual.
+//! `docs/dev/grids.md` is the manual.
 
 use std::time::{Duration, Instant};
 

@@ -6,8 +6,6 @@ pub mod busy;
 pub mod cards;
 pub mod ends;
 pub mod links;
-pub mod lookups;
-pub mod neighbours;
 pub mod places;
 mod random;
 mod report;
@@ -53,11 +51,6 @@ pub trait Grid: Copy + Sync {
     /// The cells of each pod network run in a cluster of their own.
     fn network(&self) -> PodNetwork {
         PodNetwork::Vxlan
-    }
-
-    /// True if the cell changes a setting of the whole kernel, so that no other test may run.
-    fn needs_whole_kernel(&self) -> bool {
-        false
     }
 
     /// True if the cell of this name has too little evidence to count for the goal. It must still not be wrong.
@@ -185,19 +178,7 @@ impl Run {
         lifeline::check()
     }
 
-    /// Plays cells side by side, and records their outcomes.
-    fn play_each<C: Grid>(
-        &self,
-        cells: &[C],
-        disturbs: fn(&C, &C) -> bool,
-        play: impl Fn(&C) -> Result<Outcome> + Sync,
-    ) -> Result<()> {
-        let play = |cell: &C| self.record(cell, play(cell));
-        let recorded = side_by_side_unless(cells, self.together, disturbs, play);
-        recorded.into_iter().collect()
-    }
-
-    /// Plays cells side by side in one namespace.
+    /// Plays cells side by side in one namespace, and records their outcomes.
     fn play_in_scene<C: Grid + Playable>(&self, cluster: &Cluster, cells: &[C]) -> Result<()> {
         let player = Player {
             scene: &Scene::create(cluster, C::NAME)?,
@@ -206,7 +187,9 @@ impl Run {
             retries: 0,
             folder: Some(&self.folder),
         };
-        self.play_each(cells, C::disturbs, |cell| cell.play(&player))
+        let play = |cell: &C| self.record(cell, cell.play(&player));
+        let recorded = side_by_side_unless(cells, self.together, C::disturbs, play);
+        recorded.into_iter().collect()
     }
 }
 
@@ -217,11 +200,7 @@ fn in_clusters<C: Grid>(cells: &[C], play: impl Fn(&Cluster, &[C]) -> Result<()>
     let mut cells = cells.to_vec();
     cells.sort_by_key(|cell| cell.network() as u8);
     for cells in cells.chunk_by(|a, b| a.network() == b.network()) {
-        let _lock = if cells.iter().any(C::needs_whole_kernel) {
-            Some(tests_lock::own()?)
-        } else {
-            tests_lock::share()?
-        };
+        let _lock = tests_lock::share()?;
         let (network, started) = (cells[0].network(), Instant::now());
         let cluster = Cluster::start(&programs, network.layout()?, &binary)?;
         let (name, took) = (label(&network), started.elapsed());
@@ -245,7 +224,6 @@ mod tests {
             assert_ne!(small, names(2, 10), "{}", C::NAME);
         }
         check::<cluster::places::cell::Cell>();
-        check::<lookups::Drawn>();
-        check::<neighbours::Cell>();
+        check::<links::Cell>();
     }
 }

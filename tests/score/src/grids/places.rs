@@ -1,5 +1,5 @@
 //! `cargo xtask score places`: loses packets at known places, and grades where tracer locates each loss.
-//! `docs/dev/score.md` is the manual. A scene plays cells too, so most of the code is in [`cluster::places`].
+//! `docs/dev/grids.md` is the manual. A scene plays cells too, so most of the code is in [`cluster::places`].
 
 use anyhow::Result;
 use clap::ValueEnum;

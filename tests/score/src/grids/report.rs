@@ -1,6 +1,6 @@
 //! The results of a sample.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use cluster::grade::{Grade, label};
@@ -21,10 +21,9 @@ pub fn conclude<C: Grid>(graded: &Grades) -> Result<()> {
     let mut notes: BTreeMap<&str, usize> = BTreeMap::new();
     for (name, outcome) in graded {
         let values = name.split_once('-').map_or("", |(_number, values)| values);
-        // Dimensions are counted from the end, because the healthy cells of the grid of lookups have fewer of them.
-        for (dimension, value) in values.rsplit('-').enumerate() {
+        for (dimension, value) in values.split('-').enumerate() {
             by_value
-                .entry((Reverse(dimension), value))
+                .entry((dimension, value))
                 .or_default()
                 .push(outcome.grade);
         }

@@ -1,5 +1,5 @@
 //! `cargo xtask score cards`: two virtual machines with emulated network cards, and an agent on each.
-//! `docs/dev/grid-cards.md` is the manual.
+//! `docs/dev/grids.md` is the manual.
 
 mod api;
 mod cell;
