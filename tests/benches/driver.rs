@@ -25,7 +25,7 @@ pub struct Settings {
     /// Replaces the subject's number of rounds, or its time limit
     #[arg(long, env = "TRACER_BENCH_ROUNDS")]
     rounds: Option<NonZeroUsize>,
-    /// Length of one measurement in the parts `api` and `typical`
+    /// Length of one measurement in the part `api`
     #[arg(long, env = "TRACER_BENCH_SECONDS")]
     pub seconds: Option<u64>,
     /// In the part `calls`, measure only the kinds of call with this text in their name
@@ -83,7 +83,7 @@ impl Bench {
             .inspect(move |round| eprintln!("round {} after {:.0?}", round + 1, begun.elapsed()))
     }
 
-    /// Prints the results in the format that was asked for. Fields of the JSON are never renamed or removed.
+    /// Prints the results in the format that was asked for.
     pub fn print(&self, json: &impl Serialize, table: &Table) -> Result<()> {
         if self.settings.output == "json" {
             println!("{}", serde_json::to_string_pretty(json)?);

@@ -1,15 +1,12 @@
 //! The benchmarks of the agent, which `cargo xtask bench` and `cargo xtask soak` run. All traffic stays in network namespaces.
 //! What a benchmark creates or changes is undone at its end, also after a panic or a signal.
 
-mod agent;
 mod beside;
 mod driver;
 mod figures;
-mod ingress;
 mod load;
 mod nginx;
 mod pairs;
-mod programs;
 mod question;
 mod scale;
 mod soak;
@@ -27,12 +24,8 @@ use crate::driver::{Bench, Settings};
 
 type Subject = fn(&Bench) -> Result<()>;
 
-const SUBJECTS: [(&str, Subject); 11] = [
-    ("agent", agent::run),
+const SUBJECTS: [(&str, Subject); 7] = [
     ("beside", beside::run),
-    ("connect", programs::connect),
-    ("dns", programs::dns),
-    ("ingress", ingress::run),
     ("nginx", nginx::run),
     ("question", question::run),
     ("scale", scale::run),

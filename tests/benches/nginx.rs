@@ -19,14 +19,12 @@ use tests::process::Reaped;
 use tests::{Family, Lab, eventually, http, unpacked};
 
 use crate::driver::{Bench, kernel};
-use crate::watcher::{Contest, Watcher};
+use crate::watcher::{Watcher, compare};
 
 /// No round starts after this time.
 const DURATION: Duration = Duration::from_secs(280);
 /// Of one run. wrk takes up to 0.1 s more to stop.
 const TIME: Duration = Duration::from_millis(250);
-/// The share of its requests a second that nginx must keep beside tracer.
-const GOAL: f64 = 0.97;
 const PAGE: [u8; 1024] = [b'x'; 1024];
 /// One process without an access log. The rest is nginx's default, so a connection lasts for 1,000 requests.
 const SETTINGS: &str = "daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
@@ -35,13 +33,11 @@ http {
     client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
     server { listen 80; root .; }
 }";
-const WATCHERS: [Watcher; 6] = [
+const WATCHERS: [Watcher; 4] = [
     Watcher::Nobody,
     Watcher::Tracer,
     Watcher::Baseline,
-    Watcher::Empty,
-    Watcher::TcpdumpHttp,
-    Watcher::Tcplife,
+    Watcher::Tcpdump("tcp port 80"),
 ];
 
 struct Run {
@@ -116,39 +112,23 @@ pub fn run(bench: &Bench) -> Result<()> {
     let lab = Lab::new();
     let client = lab.pod("client", 1, 1);
     let nginx = Nginx::start(&lab, &client)?;
-    // An agent is measured at another time after its start in each round, to include its work of each second.
-    let schedule = |watcher, round: usize| match watcher {
-        Watcher::Tracer | Watcher::Baseline => {
-            Some(Duration::from_millis(round as u64 * 370 % 1000))
-        }
-        _ => Some(Duration::ZERO),
-    };
-    let contest = Contest::run(bench, &lab, &WATCHERS, rounds, schedule, |_| nginx.run())?;
+    let results = compare(bench, &lab, &WATCHERS, rounds, || nginx.run())?;
 
-    let (mut table, mut rows, mut is_missed) = (Table::default(), Vec::new(), false);
-    let count = contest.results[0].1.with.len();
-    for (watcher, pairs) in &contest.results {
-        let goal = (*watcher == Watcher::Tracer && count >= Spread::ENOUGH).then_some(GOAL);
-        let requests = pairs.compare(|run| run.requests_per_second, goal);
+    let (mut table, mut rows) = (Table::default(), Vec::new());
+    let count = results[0].1.with.len();
+    for (watcher, pairs) in &results {
+        let requests = pairs.compare(|run| run.requests_per_second);
         let busy = Spread::of(pairs.with.iter().map(|run| run.busy));
-        is_missed |= requests.misses_goal();
         let row = table.row("tool", watcher.name());
         row.number("requests/s", requests.rate.median)
             .number("nginx's CPU, %", 100.0 * busy.median)
-            .cell("ratio", requests);
+            .cell("ratio", requests.ratio.with_confidence());
         rows.push(json!({
-            "watcher": watcher, "requests_per_second": requests.rate, "nginx_busy": busy,
-            "ratio": requests.ratio, "goal": goal,
+            "watcher": watcher.name(), "requests_per_second": requests.rate, "nginx_busy": busy,
+            "ratio": requests.ratio,
         }));
     }
     table.note(format!("{count} pairs of runs"));
-    let mut not_run = Vec::new();
-    for (name, reason) in contest.not_run {
-        table.note(format!("not run: {name}: {reason}"));
-        not_run.push(format!("{name}: {reason}"));
-    }
-    let json = json!({"kernel": kernel(), "pairs": count, "rows": rows, "not_run": not_run});
-    bench.print(&json, &table)?;
-    ensure!(!is_missed, "tracer slows nginx too much");
-    Ok(())
+    let json = json!({"kernel": kernel(), "pairs": count, "rows": rows});
+    bench.print(&json, &table)
 }

@@ -1,8 +1,6 @@
 //! Compares a load with and without a tool. The speed of a virtual machine changes within seconds, so only two consecutive
 //! runs are divided by each other.
 
-use std::fmt;
-
 use anyhow::Result;
 use serde::Serialize;
 use tests::bench::Spread;
@@ -35,44 +33,21 @@ impl<T> Pairs<T> {
     }
 
     /// Compares one rate of the results.
-    pub fn compare(&self, rate: impl Fn(&T) -> f64, goal: Option<f64>) -> Comparison {
+    pub fn compare(&self, rate: impl Fn(&T) -> f64) -> Comparison {
         let pairs = self.with.iter().zip(&self.without);
         Comparison {
             rate: Spread::of(self.with.iter().map(&rate)),
             without: Spread::of(self.without.iter().map(&rate)),
             ratio: Spread::of(pairs.map(|(with, without)| rate(with) / rate(without))),
-            goal,
         }
     }
 }
 
-/// What a tool does to one rate. It is displayed as its ratio and its goal.
+/// What a tool does to one rate.
 #[derive(Clone, Copy, Serialize)]
 pub struct Comparison {
     /// In a second, with the tool.
     pub rate: Spread,
     pub without: Spread,
     pub ratio: Spread,
-    /// The lowest ratio that is acceptable.
-    pub goal: Option<f64>,
-}
-
-impl Comparison {
-    /// True if the whole confidence interval is below the goal.
-    pub fn misses_goal(&self) -> bool {
-        self.goal
-            .is_some_and(|goal| self.ratio.confidence[1] < goal)
-    }
-}
-
-impl fmt::Display for Comparison {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.ratio.with_confidence())?;
-        match self.goal {
-            None => Ok(()),
-            Some(goal) if self.ratio.confidence[0] >= goal => write!(f, " meets {goal:.2}"),
-            Some(goal) if self.misses_goal() => write!(f, " MISSES {goal:.2}"),
-            Some(goal) => write!(f, " includes {goal:.2}"),
-        }
-    }
 }

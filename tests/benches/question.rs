@@ -1,15 +1,13 @@
 //! The time of one question, `tracer report`, on an idle node and beside a batch job that takes all CPUs. The agent and the
 //! command share a cgroup with the weight of a CPU request, as in a pod. The container runtime's part of an exec is not
-//! included. It also measures what a viewer of `kubectl tracer top` costs the node.
+//! included.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
 use std::thread::{available_parallelism, sleep};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::{Value, json};
 use tests::bench::{builds, full_node};
 use tests::cgroup::{Cgroup, CpuLimit};
 use tests::host::HostLock;
@@ -105,35 +103,6 @@ impl Build {
         ensure!(child.0.wait()?.success(), "{}: {error}", self.name);
         Ok(seconds.map(|of| of * 1e3))
     }
-
-    /// The seconds between two refreshes of `kubectl tracer top`, and the per cent of a CPU that the agent and `tracer watch` then
-    /// take. The plugin's shortest and longest pause are 2 s and 30 s.
-    fn watch(&self) -> Result<[f64; 2]> {
-        let mut command = self.pod.command(&self.path);
-        command.args(["watch", "--agent", &self.agent.address()]);
-        let mut child = Reaped(
-            command
-                .stdin(Stdio::piped())
-                .stdout(Stdio::piped())
-                .spawn()?,
-        );
-        let mut input = child.0.stdin.take().context("no stdin")?;
-        let mut lines = BufReader::new(child.0.stdout.take().context("no stdout")?).lines();
-        let request =
-            json!({"ask": "report", "subjects": ["all"], "limit": 64 << 10, "pods": 1000});
-        let used = || processor_time(self.agent.pid()) + processor_time(child.0.id());
-        let (mut seconds, mut pauses) = (0.0, 0.0);
-        for _ in 0..ROUNDS {
-            // This also lets the command start.
-            sleep(Duration::from_millis(300));
-            let before = used();
-            writeln!(input, "{request}")?;
-            let calls: Value = serde_json::from_str(&lines.nth(1).context("no answer")??)?;
-            seconds += used() - before;
-            pauses += (calls["pause_ms"].as_f64().context("no pause")? / 1e3).clamp(2.0, 30.0);
-        }
-        Ok([pauses / ROUNDS as f64, 100.0 * seconds / pauses])
-    }
 }
 
 /// Asks the builds in turn, and adds the first figures of [`Build::ask`] as these rows.
@@ -178,11 +147,6 @@ pub fn run(bench: &Bench) -> Result<()> {
         let rows = ["answer", "CPU of the command", "CPU of the agent"]
             .map(|of| format!("{load}, idle: {of}, ms"));
         measure(bench, &builds, &rows, &mut figures)?;
-        let rows =
-            ["time between refreshes, s", "CPU, %"].map(|of| format!("{load}, a viewer: {of}"));
-        for (row, figure) in rows.iter().zip(builds[0].watch()?) {
-            figures.add(row, builds[0].name, figure);
-        }
         let _batch = saturate(&batch)?;
         for request in requests {
             builds.iter().try_for_each(|of| of.pod.request(*request))?;

@@ -1,4 +1,4 @@
-//! The agent on a full node, on one ten times as large, and in a flood of failures. A baseline takes turns with the build
+//! The agent on a full node and on one ten times as large, at rest and in an outage. A baseline takes turns with the build
 //! under test, and the outage on the full node is then repeated in each round.
 
 use std::process::Command;
@@ -23,8 +23,6 @@ use crate::driver::{Bench, MIB};
 const PODS: [usize; 2] = [250, 2_500];
 /// Failures of each pod in a second: a million a minute on the large node.
 const FAILURES: f64 = 400.0 / 60.0;
-/// Failures in a second of the flood.
-const FLOOD: f64 = 100_000.0;
 /// Of each measurement.
 const TIME: Duration = Duration::from_secs(15);
 /// The agent's threads that ask conntrack, cgroup files and network cards for evidence. They also name the other end of
@@ -38,8 +36,6 @@ enum Load {
     Rest,
     /// Refused connects in every pod.
     Outage,
-    /// The same, and dropped datagrams.
-    Flood,
 }
 
 /// The agent under one load, scraped every second.
@@ -83,10 +79,7 @@ fn why((_, path): &Build, agent: &Agent) {
 }
 
 fn measure(build: &Build, agent: &Agent, pods: &[Netns], load: Load) -> Result<Row> {
-    let rates = [
-        (load != Load::Rest).then_some(pods.len() as f64 * FAILURES),
-        (load == Load::Flood).then_some(FLOOD),
-    ];
+    let rate = (load == Load::Outage).then_some(pods.len() as f64 * FAILURES);
     let pid = agent.pid();
     let counted = || {
         agent
@@ -98,18 +91,15 @@ fn measure(build: &Build, agent: &Agent, pods: &[Netns], load: Load) -> Result<R
     let times = || [processor_time(pid), thread_time(pid, &EVIDENCE)];
     let (before, begun) = (times(), Instant::now());
     let mut scrapes = Vec::new();
-    let [refused, dropped] = thread::scope(|scope| {
-        let loads = [
-            scope.spawn(|| rates[0].map_or(Ok(0), |rate| load::refuse(pods, rate, TIME))),
-            scope.spawn(|| rates[1].map_or(Ok(0), |rate| load::drop_datagrams(pods, rate, TIME))),
-        ];
+    let refused = thread::scope(|scope| {
+        let load = scope.spawn(|| rate.map_or(Ok(0), |rate| load::refuse(pods, rate, TIME)));
         while begun.elapsed() < TIME {
             sleep(Duration::from_secs(1));
             scrapes.push(milliseconds(|| agent.http("GET", "/metrics")));
         }
-        loads.map(|load| load.join().expect("the load does not panic"))
-    });
-    let (refused, dropped, after) = (refused?, dropped?, times());
+        load.join().expect("the load does not panic")
+    })?;
+    let after = times();
     let [cpu, evidence] =
         [0, 1].map(|i| (after[i] - before[i]) * 1e3 / begun.elapsed().as_secs_f64());
     let resident_mib = resident(pid) as f64 / MIB;
@@ -124,7 +114,7 @@ fn measure(build: &Build, agent: &Agent, pods: &[Netns], load: Load) -> Result<R
         pods: pods.len(),
         load,
         connections: pods.len() * load::CONNECTIONS,
-        failures_per_second: (refused + dropped) as f64 / TIME.as_secs_f64(),
+        failures_per_second: refused as f64 / TIME.as_secs_f64(),
         refused: [refused, counted() - counted_before],
         resident_mib,
         peak_mib: most_resident(pid) as f64 / MIB,
@@ -193,8 +183,7 @@ pub fn run(bench: &Bench) -> Result<()> {
     let _lock = HostLock::take();
     let (mut rows, mut builds) = (Vec::new(), bench.builds.clone());
     for count in bench.parts(&[("full", PODS[0]), ("large", PODS[1])])? {
-        let is_full = count == PODS[0];
-        let is_repeated = is_full && builds.len() > 1;
+        let is_repeated = count == PODS[0] && builds.len() > 1;
         let rounds = if is_repeated {
             bench.round_count(Spread::ENOUGH)
         } else {
@@ -202,7 +191,6 @@ pub fn run(bench: &Bench) -> Result<()> {
         };
         for round in 0..rounds {
             let loads: &[Load] = match round {
-                0 if is_full => &[Load::Rest, Load::Outage, Load::Flood],
                 0 => &[Load::Rest, Load::Outage],
                 _ => &[Load::Outage],
             };

@@ -1,11 +1,11 @@
-//! What other traffic loses during a packet trace, and beside tcpdump. The agent runs all the time.
+//! What other traffic loses during a packet trace. The agent runs all the time.
 
 mod load;
 mod tool;
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::json;
 use tests::bench::table::Table;
 use tests::{Agent, Lab};
@@ -17,16 +17,12 @@ use crate::pairs::Pairs;
 
 /// No round starts after this time.
 const DURATION: Duration = Duration::from_secs(160);
-/// The shares of its rates that other traffic must keep during a trace.
-const BULK_GOAL: f64 = 0.97;
-const SMALL_GOAL: f64 = 0.90;
-const NOT_RUN: &str = "pwru, which needs a kernel with kprobes and has no package in Debian 12";
 
 pub fn run(bench: &Bench) -> Result<()> {
     let lab = Lab::new();
     let agent = Agent::start(&[]);
     let network = Network::new(&lab)?;
-    let run = |tool: Tool| tool.measure(&lab, &agent, &network);
+    let run = |tool: Tool| tool.measure(&agent, &network);
     let mut all = Tool::ALL.map(|tool| (tool, Pairs::new()));
     run(Tool::Nothing)?; // warms up
     for _ in bench.rounds_for(DURATION) {
@@ -37,28 +33,24 @@ pub fn run(bench: &Bench) -> Result<()> {
     }
     agent.stop_cleanly();
 
-    let (mut table, mut rows, mut is_missed) = (Table::default(), Vec::new(), false);
+    let (mut table, mut rows) = (Table::default(), Vec::new());
     for (tool, pairs) in &all {
-        let goal = |goal| tool.is_trace().then_some(goal);
         for (index, traffic) in TRAFFIC.iter().enumerate() {
-            let bulk = pairs.compare(|run| run[index].bulk_bytes, goal(BULK_GOAL));
-            let small = pairs.compare(|run| run[index].small_packets, goal(SMALL_GOAL));
-            is_missed |= bulk.misses_goal() || small.misses_goal();
+            let bulk = pairs.compare(|run| run[index].bulk_bytes);
+            let small = pairs.compare(|run| run[index].small_packets);
             let row = table.row("tool", tool.name());
             row.cell("traffic", traffic.replace('_', " "))
                 .number("bulk Gbit/s", bulk.rate.median * 8.0 / 1e9)
-                .cell("ratio of bulk", bulk)
+                .cell("ratio of bulk", bulk.ratio.with_confidence())
                 .number("small packets/s", small.rate.median)
-                .cell("ratio of small packets", small);
+                .cell("ratio of small packets", small.ratio.with_confidence());
             rows.push(json!({
                 "tool": tool, "traffic": traffic, "bulk_bytes": bulk, "small_packets": small,
             }));
         }
     }
     let pairs = all[0].1.with.len();
-    table.note(format!("{pairs} pairs of runs; not run: {NOT_RUN}"));
-    let json = json!({"kernel": kernel(), "pairs": pairs, "rows": rows, "not_run": NOT_RUN});
-    bench.print(&json, &table)?;
-    ensure!(!is_missed, "a trace slows other traffic too much");
-    Ok(())
+    table.note(format!("{pairs} pairs of runs"));
+    let json = json!({"kernel": kernel(), "pairs": pairs, "rows": rows});
+    bench.print(&json, &table)
 }

@@ -1,4 +1,4 @@
-//! What users pay: on a typical node without and with an API server, at rest, and for one call.
+//! What users pay: on a typical node with an API server, at rest, and for one call.
 
 mod api;
 mod calls;
@@ -7,23 +7,20 @@ mod load;
 mod messages;
 
 use std::collections::BTreeSet;
-use std::process::Stdio;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
-use tests::bench::builds::{self, launch, start};
-use tests::bench::empty::Hooks;
-use tests::bench::{Programs, Spread, full_node, loaded};
+use anyhow::Result;
+use tests::bench::builds::{self, launch};
+use tests::bench::{Programs, Spread, full_node};
 use tests::memory::{
     anonymous, most_resident, of_maps, processor_time, resident, resident_from_now,
 };
 use tests::{Agent, Lab};
 
 use crate::driver::{Bench, MIB};
-use crate::figures::{EMPTY, Figures};
+use crate::figures::Figures;
 use crate::load::node;
-use crate::watcher::Program;
 
 /// Of one measurement, which has one scrape.
 const TIME: Duration = Duration::from_secs(30);
@@ -108,55 +105,6 @@ fn add_agent(
         &format!("{part}: process and eBPF programs, ms/s"),
         column,
         all,
-    );
-    Ok(())
-}
-
-/// One after the other, because the programs of one build would warm the caches for those of the other.
-fn typical(bench: &Bench, figures: &mut Figures) -> Result<()> {
-    let time = bench.settings.seconds.map_or(TIME, Duration::from_secs);
-    let lab = Lab::new();
-    let (crowd, _names, _server) = node(&lab, load::PODS);
-    let traffic = |time| {
-        bench.interrupt.check()?;
-        load::run(&lab.hub, crowd.pods(), time)
-    };
-    let mut hooks = None;
-    for _ in bench.rounds(PAIRS) {
-        for build in &bench.builds {
-            let others = loaded();
-            let agent = start(build, &[]);
-            traffic(SETTLE)?;
-            add_agent(figures, "typical", build.0, &agent, &others, time, || {
-                traffic(time)
-            })?;
-            // The first build is the one under test.
-            if hooks.is_none() {
-                hooks = Some(Hooks::since(&others)?);
-            }
-            agent.stop_cleanly();
-        }
-        // Empty programs have nothing to settle and no periodic work, so a shorter run is enough.
-        let (others, time) = (loaded(), time / 3);
-        let _empty = hooks.as_ref().context("no builds")?.attach_empty()?;
-        let programs = Programs::since(&others)?;
-        traffic(time)?;
-        let all = add_programs(figures, "typical", EMPTY, &programs, time)?;
-        figures.add("typical: process and eBPF programs, ms/s", EMPTY, all);
-    }
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("all.pcap").display().to_string();
-    let command = ["tcpdump", "-ni", "crowd", "-Z", "root", "-w", &file];
-    let tcpdump = Program::spawn(&lab, &command, Stdio::null())?;
-    sleep(Duration::from_secs(1));
-    let used = cpu(&[tcpdump.child.0.id()], || traffic(time))?[0];
-    let written = std::fs::metadata(&file)?.len() as f64;
-    tcpdump.stop().context("tcpdump")?;
-    figures.add("typical: process, ms/s", "tcpdump -w", used);
-    figures.add(
-        "typical: written, MiB/s",
-        "tcpdump -w",
-        written / MIB / time.as_secs_f64(),
     );
     Ok(())
 }
@@ -271,11 +219,10 @@ fn full(bench: &Bench, figures: &mut Figures) -> Result<()> {
 }
 
 pub fn run(bench: &Bench) -> Result<()> {
-    let parts: [(&str, Part); 4] = [
+    let parts: [(&str, Part); 3] = [
         ("api", api::measure),
         ("calls", calls::measure),
         ("full", full),
-        ("typical", typical),
     ];
     let (parts, mut figures) = (bench.parts(&parts)?, Figures::default());
     let done = parts.iter().try_for_each(|part| part(bench, &mut figures));

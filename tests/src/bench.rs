@@ -4,8 +4,6 @@ pub mod builds;
 pub mod dnsperf;
 pub mod empty;
 pub mod full_node;
-pub mod growth;
-pub mod hooks;
 pub mod side;
 pub mod switch;
 pub mod table;
@@ -197,12 +195,6 @@ impl Programs {
             *nanoseconds -= before[id].1;
         }
         Ok(times)
-    }
-
-    /// What all have taken so far, seconds.
-    pub fn seconds(&self) -> Result<f64> {
-        let all: u64 = self.times()?.values().map(|(_, ns)| ns).sum();
-        Ok(all as f64 / 1e9)
     }
 }
 

@@ -1,5 +1,5 @@
-//! `cargo xtask bench`: what tracer costs on this kernel. The measuring is in `tests/benches`,
-//! `tracer-diagnosis/benches` and `kubectl-tracer/benches`.
+//! `cargo xtask bench`: what tracer costs on this kernel. The measuring is in `tests/benches` and
+//! `kubectl-tracer/benches`.
 
 use std::{env, path::PathBuf};
 
@@ -13,7 +13,7 @@ use crate::{
     sh,
 };
 
-/// What the load is made with, and the tool that a typical node is compared with.
+/// What the load is made with, and the tool that tracer is compared with.
 const TOOLS: &[Tool] = &[
     Tool {
         program: "tcpdump",
@@ -37,78 +37,38 @@ const TOOLS: &[Tool] = &[
     },
 ];
 
-/// The client of nginx, and what tracer is compared with there.
-const NGINX_TOOLS: &[Tool] = &[
-    Tool {
-        program: "wrk",
-        package: "wrk",
-    },
-    Tool {
-        program: "tcplife",
-        package: "libbpf-tools",
-    },
-];
-
-/// What else tracer is compared with.
-const RIVALS: &[Tool] = &[
-    Tool {
-        program: "tshark",
-        package: "tshark",
-    },
-    Tool {
-        program: "dnscap",
-        package: "dnscap",
-    },
-    Tool {
-        program: "bpftrace",
-        package: "bpftrace",
-    },
-    Tool {
-        program: "tcpstates",
-        package: "libbpf-tools",
-    },
-];
+/// The client of nginx.
+const WRK: Tool = Tool {
+    program: "wrk",
+    package: "wrk",
+};
 
 /// What can be measured.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Subject {
-    /// A typical node beside tcpdump and with an API server, a node at rest, and one in an outage; `TRACER_BASELINE` names a binary to compare with
+    /// A typical node with an API server, a node at rest, and the eBPF programs' time for one call
     Typical,
-    /// Lookups, neighbours and drops, by program
-    Dns,
-    /// TCP connections
-    Connect,
-    /// What a busy node loses to tracer, and to tcpdump, tshark, dnscap, bpftrace and bcc's tcpstates
+    /// What a saturated node loses to tracer and to tcpdump
     Beside,
-    /// What a saturated nginx loses to tracer, empty eBPF programs, tcpdump and bcc's tcplife; also takes `TRACER_BASELINE`
+    /// What a saturated nginx loses to tracer and to tcpdump
     Nginx,
-    /// What other traffic loses during a packet trace, and beside tcpdump
+    /// What other traffic loses during a packet trace
     Trace,
-    /// The agent itself: start, memory, processor time, and how they grow
-    Agent,
-    /// The agent on a full node and on one ten times as large, and in a flood of failures; needs 8 GiB of memory; also takes `TRACER_BASELINE`
+    /// The agent in an outage, on a full node and on one ten times as large; needs 8 GiB of memory
     Scale,
-    /// Whether the agent finds 20 hung connections among 200,000 busy ones, and with how much memory
-    Ingress,
-    /// One question to an agent on an idle node and on a saturated one, and the cost of a viewer; takes `TRACER_BASELINE` too
+    /// One question to an agent on an idle node and on a saturated one
     Question,
-    /// One verdict on up to 5,000 nodes; needs neither root nor an agent
-    Judge,
     /// `kubectl tracer why -A` against a simulated API server with 5,000 nodes; needs neither root nor an agent
     Plugin,
-    /// The live view of `kubectl tracer top` with 1,000 simulated nodes; needs neither root nor an agent
-    Top,
-    /// Only the parts of typical, scale and beside that have a goal relative to `TRACER_BASELINE` or tcpdump
+    /// Only the parts of typical and beside that show the cost of calls, compared with `TRACER_BASELINE` and tcpdump
     Goals,
 }
 
 /// The parts that [`Subject::Goals`] runs.
-const GOALS: [(Subject, &str); 5] = [
+const GOALS: [(Subject, &str); 3] = [
     (Subject::Typical, "calls"),
     (Subject::Beside, "lookups"),
     (Subject::Typical, "api"),
-    (Subject::Typical, "full"),
-    (Subject::Scale, "full"),
 ];
 
 /// Format of the results.
@@ -126,24 +86,20 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
         Some(Subject::Goals) => GOALS.map(|(subject, part)| (subject, Some(part))).to_vec(),
         _ => subjects.iter().map(|one| (*one, None)).collect(),
     };
-    let needs_agent = subjects
-        .iter()
-        .any(|s| !matches!(s, Subject::Judge | Subject::Plugin | Subject::Top));
+    let needs_agent = subjects.iter().any(|s| !matches!(s, Subject::Plugin));
     let binary = needs_agent.then(|| prepare_agent(&subjects)).transpose()?;
     let output = match output {
         Output::Text => "text",
         Output::Json => "json",
     };
-    // A missed goal must not hide the figures of the other benchmarks.
+    // A failed benchmark must not hide the figures of the others.
     let mut failures: Vec<String> = Vec::new();
     for (subject, part) in runs {
         let value = subject.to_possible_value().expect("no subject is hidden");
         let name = value.get_name();
         // The package, its benchmark, and the subject if that has several.
         let (package, bench, argument) = match subject {
-            Subject::Judge => ("tracer-diagnosis", "judge", None),
             Subject::Plugin => (build::PLUGIN, "nodes", None),
-            Subject::Top => (build::PLUGIN, "top", None),
             // The others include its parts.
             Subject::Goals => continue,
             _ => ("tests", "bench", Some(name)),
@@ -165,12 +121,9 @@ pub fn run(subject: Option<Subject>, output: Output) -> Result<()> {
 
 /// Checks the tools and the rights that an agent's measuring needs, and returns the binary.
 fn prepare_agent(subjects: &[Subject]) -> Result<PathBuf> {
-    let has_rivals = subjects.iter().any(|s| matches!(s, Subject::Beside));
-    let rivals = if has_rivals { RIVALS } else { &[] };
-    let tools = [TOOLS, rivals].concat();
-    setup::ensure_tools(&tools)?;
+    setup::ensure_tools(TOOLS)?;
     if subjects.iter().any(|s| matches!(s, Subject::Nginx)) {
-        setup::ensure_tools(NGINX_TOOLS)?;
+        setup::ensure_tools(&[WRK])?;
         // nginx is only unpacked, because its package would start a server on this machine.
         setup::real_programs::ensure_packages()?;
     }

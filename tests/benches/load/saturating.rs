@@ -1,8 +1,8 @@
 //! Loads from a pod to the hub that go as fast as the machine can. Client and server each have a CPU. Each function returns
 //! the rate of one run.
 
-use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -15,34 +15,8 @@ use tests::{Family, Lab};
 use super::{Connection, rate};
 
 const PORT: u16 = 5300;
-/// Bytes of a datagram: about a query's.
-const DATAGRAM: usize = 48;
 /// Bytes written to a TCP connection at once.
 const CHUNK: usize = 64 << 10;
-
-/// Datagrams to a port that is not for DNS. Only those that arrive count.
-pub fn datagrams(lab: &Lab, client: &Pod, time: Duration) -> Result<f64> {
-    let to = (client.hub(Family::V4), PORT);
-    let server = lab.hub.run(|| UdpSocket::bind(to))?;
-    server.set_read_timeout(Some(Duration::from_millis(100)))?;
-    let any = (Ipv4Addr::UNSPECIFIED, 0);
-    let client = client.netns.run(|| UdpSocket::bind(any))?;
-    client.connect(to)?;
-    let receive = || match server.recv(&mut [0; DATAGRAM]) {
-        Ok(_) => Ok(1),
-        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(0),
-        Err(error) => Err(error.into()),
-    };
-    let stop = AtomicBool::new(false);
-    // Sending fails while a queue is full.
-    let send = || drop(client.send(&[1; DATAGRAM]));
-    thread::scope(|scope| {
-        scope.spawn(|| repeat(Side::Client, &stop, send));
-        let received = lab.hub.run(|| Side::Server.run(|| rate(time, receive)));
-        stop.store(true, Ordering::Relaxed);
-        received
-    })
-}
 
 /// Bytes on one TCP connection.
 pub fn stream(lab: &Lab, client: &Pod, time: Duration) -> Result<f64> {

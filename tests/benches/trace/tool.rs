@@ -1,6 +1,5 @@
 //! The tools that follow the traced calls. A run counts only if the tool has seen such a call.
 
-use std::process::Stdio;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -9,10 +8,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
 use serde_json::{Value, json};
-use tests::{Agent, Lab, http};
+use tests::{Agent, http};
 
 use super::load::{Network, Rates};
-use crate::watcher::{Program, Sign};
 
 const POLL: Duration = Duration::from_millis(200);
 /// The kernel frees a tool's resources after it has ended. Every run waits this long first.
@@ -27,37 +25,25 @@ pub enum Tool {
     TraceConnects,
     /// Follows open connections too, so it cannot skip packets without a SYN.
     TraceSegments,
-    Tcpdump,
 }
 
 impl Tool {
-    pub const ALL: [Self; 4] = [
-        Self::Nothing,
-        Self::TraceConnects,
-        Self::TraceSegments,
-        Self::Tcpdump,
-    ];
+    pub const ALL: [Self; 3] = [Self::Nothing, Self::TraceConnects, Self::TraceSegments];
 
     pub const fn name(self) -> &'static str {
         match self {
             Self::Nothing => "nothing (shows the noise)",
             Self::TraceConnects => "trace of connects",
             Self::TraceSegments => "trace of connects and segments",
-            Self::Tcpdump => "tcpdump -i any",
         }
     }
 
-    pub const fn is_trace(self) -> bool {
-        matches!(self, Self::TraceConnects | Self::TraceSegments)
-    }
-
     /// Starts it, measures the other traffic, and stops it.
-    pub fn measure(self, lab: &Lab, agent: &Agent, network: &Network) -> Result<Vec<Rates>> {
+    pub fn measure(self, agent: &Agent, network: &Network) -> Result<Vec<Rates>> {
         let rates = match self {
             Self::Nothing => load(network),
             Self::TraceConnects => with_trace(agent, network, &["connects"]),
             Self::TraceSegments => with_trace(agent, network, &["connects", "segments"]),
-            Self::Tcpdump => with_tcpdump(lab, network),
         };
         rates.context(self.name())
     }
@@ -102,20 +88,4 @@ fn with_trace(agent: &Agent, network: &Network, kinds: &[&str]) -> Result<Vec<Ra
     let has_ways = answer["ways"].as_array().is_some_and(|of| !of.is_empty());
     ensure!(has_ways, "the trace has not seen the call: {answer}");
     Ok(rates)
-}
-
-fn with_tcpdump(lab: &Lab, network: &Network) -> Result<Vec<Rates>> {
-    let (client, server) = network.traced()?;
-    let filter = format!(
-        "host {client} and host {} and tcp port {}",
-        server.ip(),
-        server.port()
-    );
-    let command = ["tcpdump", "--immediate-mode", "-lni", "any", &filter];
-    let tcpdump = Program::spawn(lab, &command, Stdio::piped())?;
-    tcpdump.wait_for(Sign::LISTENING);
-    let rates = load(network)?;
-    // The SYN of the traced call.
-    tcpdump.wait_for(Sign::Prints("Flags [S]"));
-    tcpdump.stop().map(|()| rates)
 }

@@ -19,15 +19,6 @@ const NAMES: usize = 1000;
 /// No run takes longer.
 const LIMIT: Duration = Duration::from_mins(2);
 
-/// How a run went.
-#[derive(Clone, Copy, Debug)]
-pub struct Run {
-    /// Queries that were answered.
-    pub completed: f64,
-    /// Such in a second.
-    pub per_second: f64,
-}
-
 /// dnsmasq in the hub's namespace, dnsperf in the client's.
 #[derive(Debug)]
 pub struct DnsPerf {
@@ -37,8 +28,8 @@ pub struct DnsPerf {
 }
 
 impl DnsPerf {
-    /// Starts the server. `how` is dnsperf's `-l SECONDS` or `-n TIMES` (of a thousand names).
-    pub fn new(lab: &Lab, client: &Pod, how: [&str; 2]) -> Result<Self> {
+    /// Starts the server. Each run will last this many seconds.
+    pub fn new(lab: &Lab, client: &Pod, seconds: &str) -> Result<Self> {
         let address = client.hub(Family::V4).to_string();
         let folder = tempfile::tempdir()?;
         let names = folder.path().join("names");
@@ -77,7 +68,7 @@ impl DnsPerf {
         });
         let mut client = Command::new("dnsperf");
         client
-            .args(["-s", &address, "-c", "4", how[0], how[1], "-d"])
+            .args(["-s", &address, "-c", "4", "-l", seconds, "-d"])
             .arg(&names);
         Ok(Self {
             client,
@@ -86,24 +77,15 @@ impl DnsPerf {
         })
     }
 
-    /// One run of dnsperf.
-    pub fn run(&mut self, pod: &Pod) -> Result<Run> {
+    /// One run of dnsperf. Returns the queries that were answered in a second.
+    pub fn run(&mut self, pod: &Pod) -> Result<f64> {
         let ended = pod
             .netns
             .run(|| Side::Client.run(|| run(&mut self.client, LIMIT)));
         anyhow::ensure!(ended.status.success(), "dnsperf failed: {}", ended.stderr);
-        let figure = |label: &str| {
-            let line = ended
-                .stdout
-                .lines()
-                .find_map(|line| line.trim().strip_prefix(label));
-            let word = line.and_then(|rest| rest.split_whitespace().next());
-            word.and_then(|word| word.parse::<f64>().ok())
-                .with_context(|| format!("dnsperf does not say `{label}`:\n{}", ended.stdout))
-        };
-        Ok(Run {
-            completed: figure("Queries completed:")?,
-            per_second: figure("Queries per second:")?,
-        })
+        let mut lines = ended.stdout.lines();
+        let rate = lines.find_map(|line| line.trim().strip_prefix("Queries per second:"));
+        rate.and_then(|rate| rate.trim().parse().ok())
+            .with_context(|| format!("dnsperf reports no rate:\n{}", ended.stdout))
     }
 }

@@ -78,47 +78,18 @@ pub fn connect(pods: &[Netns]) -> Result<Reaped> {
     Ok(Reaped(holder.context("cannot run sleep")?))
 }
 
-/// Connects that are refused, evenly over this time. Returns how many there were.
+/// Connects that are refused, evenly over this time. One pod after the other makes its share, all of them once in five
+/// seconds. Returns how many there were.
 pub fn refuse(pods: &[Netns], per_second: f64, time: Duration) -> Result<u64> {
-    paced(pods, per_second, time, |own, count| {
-        // A destination that all pods call, and one for each.
-        for to in [local(CLOSED), own].iter().cycle().take(count as usize) {
-            ensure!(
-                TcpStream::connect(to).is_err(),
-                "the lab failed: somebody listens"
-            );
-        }
-        Ok(())
-    })
-}
-
-/// The same for datagrams that are dropped because nobody listens: the cheapest failure to cause.
-pub fn drop_datagrams(pods: &[Netns], per_second: f64, time: Duration) -> Result<u64> {
-    paced(pods, per_second, time, |own, count| {
-        let socket = UdpSocket::bind((own.ip(), 0))?;
-        for _ in 0..count {
-            socket.send_to(b"flood", own)?;
-        }
-        Ok(())
-    })
-}
-
-/// Lets one pod after the other `fail` its share, all of them once in five seconds.
-fn paced(
-    pods: &[Netns],
-    per_second: f64,
-    time: Duration,
-    fail: impl Fn(SocketAddr, u64) -> Result<()> + Sync,
-) -> Result<u64> {
     let share = (5.0 * per_second / pods.len() as f64).ceil() as u64;
     let (begun, mut done) = (Instant::now(), 0);
-    for (number, pod) in pods
-        .iter()
-        .enumerate()
-        .cycle()
-        .take_while(|_| begun.elapsed() < time)
-    {
-        pod.run(|| fail((address(number), CLOSED).into(), share))?;
+    let turns = pods.iter().enumerate().cycle();
+    for (number, pod) in turns.take_while(|_| begun.elapsed() < time) {
+        // A destination that all pods call, and one for each.
+        let servers = [local(CLOSED), (address(number), CLOSED).into()];
+        let mut calls = servers.iter().cycle().take(share as usize);
+        let are_refused = pod.run(|| calls.all(|to| TcpStream::connect(to).is_err()));
+        ensure!(are_refused, "the lab failed: somebody listens");
         done += share;
         sleep(Duration::from_secs_f64(done as f64 / per_second).saturating_sub(begun.elapsed()));
     }
