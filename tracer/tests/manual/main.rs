@@ -66,7 +66,7 @@ fn links_lead_to_files_and_headings() {
 /// Users may want to see how a figure was measured, or begin to develop. They need nothing else from there.
 #[test]
 fn pages_for_users_do_not_depend_on_those_for_developers() {
-    let allowed = ["README.md", "benchmarks.md", "cluster.md", "score.md"];
+    let allowed = ["README.md", "benchmarks.md", "cluster.md", "grids.md"];
     for (path, page) in pages() {
         let links = page
             .split("](")
