@@ -4,21 +4,17 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use aya::maps::{Array, Map};
-use tests::bpffs::{BpfFs, pinned};
 use tests::neigh::send;
 use tests::netns::{DEVICE, Pod};
 use tests::nft::Rules;
 use tests::pod_file::{Listed, Pods};
 use tests::point::{POD_CREATES, within};
 use tests::router::{Node, Wiring, filter_bridged};
-use tests::wait::{await_eq, ensure};
+use tests::wait::ensure;
 use tests::{Agent, Family, Point, Thresholds, eventually};
 
 const LIMITS: [u64; 3] = [64, 128, 128];
 const SOON: Duration = Duration::from_secs(5);
-/// Place of dropped packets in the map `STRANGERS`.
-const DROPS: u32 = 1;
 const HONEST: [(&str, &str); 2] = [("namespace", "shop"), ("pod", "honest-1")];
 const THIEF: [(&str, &str); 2] = [("namespace", "shop"), ("pod", "thief-1")];
 
@@ -41,88 +37,6 @@ fn claim(pod: &Pod, address: IpAddr) {
 fn dropped(agent: &Agent, pod: [(&str, &str); 2], reason: &str) -> u64 {
     let labels = [&pod[..], &[("reason", reason)]].concat();
     agent.metrics().count("tracer_pod_drops_total", &labels)
-}
-
-/// A pod claims another's address: what the node cannot forward for want of a neighbour entry, and what a rule there
-/// drops, is counted for who sent it.
-fn another_pods_address(wiring: Wiring) {
-    let (mut node, [honest, thief]) = Node::new(wiring, ["honest", "thief"]);
-    filter_bridged(&node.router, true);
-    for family in Family::ALL {
-        claim(&thief, honest.address(family));
-    }
-    let pods = file(&honest, &thief);
-    let (agent, before) = Point::begin(&["--pods", &pods.argument()]);
-    let mut events = agent.events();
-    let full = |after: &Point, pod, family| {
-        after.pod_growth(
-            &before,
-            POD_CREATES,
-            pod,
-            family,
-            &[("result", "table_full")],
-        )
-    };
-    for family in Family::ALL {
-        let wanted = node.beyond(family, 1000..1200);
-        let limits = Thresholds::set(node.lab.lock(), LIMITS);
-        send(&thief.netns, honest.address(family), &wanted);
-        drop(limits);
-        let refused = node.refused(family, &wanted);
-        assert!(refused >= 72, "the lab failed: {refused} were refused");
-        let after = eventually(SOON, || {
-            let after = Point::take(&agent, &before)?;
-            within(full(&after, THIEF, family), refused, || {
-                before.hidden().refusals(family)
-            })
-            .map_err(|why| format!("{family:?}: the sender is charged {why}"))?;
-            Ok::<_, String>(after)
-        });
-        assert_eq!(full(&after, HONEST, family), 0, "{family:?}");
-        let event = events.wait(SOON, |event| {
-            event.text("kind") == "neighbour_overflow"
-                && event.text("family") == family.label()
-                && event.json["wanted_by_kernel"] != true
-        });
-        assert!(event.is("neighbour_overflow", "thief-1"), "{}", event.json);
-    }
-
-    let rules = Rules::drop(&node.router, "forward", "udp dport 9");
-    for (count, sender) in [(7, &thief), (3, &honest)] {
-        for family in Family::ALL {
-            let to = vec![node.far.address(family); count];
-            send(&sender.netns, honest.address(family), &to);
-        }
-    }
-    rules.await_hits(20);
-    let event = events.wait(SOON, |event| event.is("drop", "thief-1"));
-    assert_eq!(event.json["netns"], thief.netns.inode(), "{}", event.json);
-    // To a closed port of its own, where no network looks at it.
-    for family in Family::ALL {
-        let to = vec![thief.address(family); 5];
-        send(&thief.netns, honest.address(family), &to);
-    }
-    eventually(SOON, || {
-        for (reason, expected) in [("netfilter_drop", [14, 6]), ("no_socket", [10, 0])] {
-            let counts = [THIEF, HONEST].map(|pod| dropped(&agent, pod, reason));
-            ensure(counts == expected, || {
-                format!("thief and honest have {counts:?} {reason}, not {expected:?}")
-            })?;
-        }
-        Ok::<_, String>(())
-    });
-    agent.stop_cleanly();
-}
-
-#[test]
-fn spoofed_packets_count_for_the_routed_sender() {
-    another_pods_address(Wiring::Routed);
-}
-
-/// The device that such a packet came in by is the bridge; netfilter knows the port.
-#[test]
-fn spoofed_packets_count_for_the_bridged_sender() {
-    another_pods_address(Wiring::Bridged);
 }
 
 /// More sources than there is room for: whoever makes them up is named all the same, nobody else loses anything, and no
@@ -155,30 +69,79 @@ fn flood_of_spoofed_sources_counts_for_the_sender() {
     agent.stop_cleanly();
 }
 
-/// Else a pod with namespaces of its own could take all the room that pods' addresses have, by the names of them all.
-#[test]
-fn spoofed_addresses_do_not_use_other_pods_quota() {
-    let (_node, [honest, thief]) = Node::new(Wiring::Routed, ["honest", "thief"]);
-    claim(&thief, honest.address(Family::V4));
-    let pods = file(&honest, &thief);
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let state_flag = state.to_str().expect("path is text");
-    let agent = Agent::start(&["--pods", &pods.argument(), "--state-dir", state_flag]);
-    // By its own address, and by the other's.
-    let to = vec![thief.address(Family::V4); 5];
-    let lost = || dropped(&agent, THIEF, "no_socket");
-    let strangers = || {
-        let map = Map::Array(pinned(&state, "STRANGERS"));
-        let entered: Array<_, u64> = map.try_into().expect("it is an array");
-        entered.get(&DROPS, 0).expect("it can be read")
-    };
-    let before = strangers();
-    for (source, entered) in [(&thief, 0), (&honest, 1)] {
-        let (lost_before, sent) = (lost(), to.len() as u64);
-        send(&thief.netns, source.address(Family::V4), &to);
-        await_eq(SOON, || lost() - lost_before, sent);
-        assert_eq!(strangers() - before, entered, "{source:?}");
+/// Changes the limits of the kernel's neighbour tables.
+mod alone {
+    use super::*;
+
+    /// A pod claims another's address. Packets that find no neighbour entry, or that a rule drops, count for their real sender.
+    /// Their input device is the bridge, but netfilter knows the port.
+    #[test]
+    fn spoofed_packets_count_for_the_bridged_sender() {
+        let (mut node, [honest, thief]) = Node::new(Wiring::Bridged, ["honest", "thief"]);
+        filter_bridged(&node.router, true);
+        for family in Family::ALL {
+            claim(&thief, honest.address(family));
+        }
+        let pods = file(&honest, &thief);
+        let (agent, before) = Point::begin(&["--pods", &pods.argument()]);
+        let mut events = agent.events();
+        let full = |after: &Point, pod, family| {
+            after.pod_growth(
+                &before,
+                POD_CREATES,
+                pod,
+                family,
+                &[("result", "table_full")],
+            )
+        };
+        for family in Family::ALL {
+            let wanted = node.beyond(family, 1000..1200);
+            let limits = Thresholds::set(node.lab.lock(), LIMITS);
+            send(&thief.netns, honest.address(family), &wanted);
+            drop(limits);
+            let refused = node.refused(family, &wanted);
+            assert!(refused >= 72, "the lab failed: {refused} were refused");
+            let after = eventually(SOON, || {
+                let after = Point::take(&agent, &before)?;
+                within(full(&after, THIEF, family), refused, || {
+                    before.hidden().refusals(family)
+                })
+                .map_err(|why| format!("{family:?}: the sender is charged {why}"))?;
+                Ok::<_, String>(after)
+            });
+            assert_eq!(full(&after, HONEST, family), 0, "{family:?}");
+            let event = events.wait(SOON, |event| {
+                event.text("kind") == "neighbour_overflow"
+                    && event.text("family") == family.label()
+                    && event.json["wanted_by_kernel"] != true
+            });
+            assert!(event.is("neighbour_overflow", "thief-1"), "{}", event.json);
+        }
+
+        let rules = Rules::drop(&node.router, "forward", "udp dport 9");
+        for (count, sender) in [(7, &thief), (3, &honest)] {
+            for family in Family::ALL {
+                let to = vec![node.far.address(family); count];
+                send(&sender.netns, honest.address(family), &to);
+            }
+        }
+        rules.await_hits(20);
+        let event = events.wait(SOON, |event| event.is("drop", "thief-1"));
+        assert_eq!(event.json["netns"], thief.netns.inode(), "{}", event.json);
+        // To a closed port of its own, where no network looks at it.
+        for family in Family::ALL {
+            let to = vec![thief.address(family); 5];
+            send(&thief.netns, honest.address(family), &to);
+        }
+        eventually(SOON, || {
+            for (reason, expected) in [("netfilter_drop", [14, 6]), ("no_socket", [10, 0])] {
+                let counts = [THIEF, HONEST].map(|pod| dropped(&agent, pod, reason));
+                ensure(counts == expected, || {
+                    format!("thief and honest have {counts:?} {reason}, not {expected:?}")
+                })?;
+            }
+            Ok::<_, String>(())
+        });
+        agent.stop_cleanly();
     }
-    agent.stop_cleanly();
 }

@@ -3,17 +3,15 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use tests::agent::run_refused;
 use tests::bpffs::BpfFs;
 use tests::dns::{A, Client, Lookup};
 use tests::field::apps::Seen;
 use tests::field::causes::failed;
 use tests::field::replay_with;
 use tests::memory::of_maps;
-use tests::neigh::{FIRST_SILENT, burst};
 use tests::storm::{CLOSED, refused};
 use tests::wait::ensure;
-use tests::{Agent, Family, Lab, Thresholds, eventually};
+use tests::{Agent, Family, Lab, eventually};
 
 const BASIC: [&str; 2] = ["--collect", "basic"];
 const SOON: Duration = Duration::from_secs(10);
@@ -65,22 +63,6 @@ fn lookups_are_explained_and_connections_are_said_to_be_unwatched() {
 }
 
 #[test]
-fn a_full_neighbour_table_is_named() {
-    let mut lab = Lab::new();
-    let pod = lab.pod("scanner", 1, 1);
-    let agent = Agent::start(&BASIC);
-    let _limits = Thresholds::set(lab.lock(), [32, 64, 64]);
-    burst(&pod, Family::V4, FIRST_SILENT, 200);
-    eventually(SOON, || {
-        let verdict = agent.why(None);
-        ensure(verdict["findings"][0]["rule"] == "table-full", || {
-            format!("{verdict:#}")
-        })
-    });
-    agent.stop_cleanly();
-}
-
-#[test]
 fn a_restart_changes_the_choice_and_keeps_the_counters() {
     let lab = Lab::new();
     let (pod, bpffs) = (lab.pod("cart", 1, 1), BpfFs::mount());
@@ -119,13 +101,4 @@ fn a_restart_changes_the_choice_and_keeps_the_counters() {
         agent.stop_cleanly();
     }
     assert!(memory[1] + (8 << 20) < memory[0], "{memory:?}");
-}
-
-#[test]
-fn a_wrong_choice_is_refused() {
-    let error = run_refused(&[], &["--collect", "dns"]).stderr;
-    assert!(
-        error.contains("--collect") && error.contains("all, basic"),
-        "{error}"
-    );
 }

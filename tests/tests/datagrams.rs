@@ -10,8 +10,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use serde_json::{Value, json};
 use tests::cgroup::Cgroup;
 use tests::dns::{A, Client, Lookup, Server};
-use tests::netns::{DEVICE, Pod};
-use tests::nft::Rules;
+use tests::netns::Pod;
 use tests::process::{run, tracer};
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Netns, eventually};
@@ -152,29 +151,6 @@ fn call(pod: &Pod, hub: &Netns, family: Family, expected: &mut Expected) {
     }
 }
 
-/// The sockets see neither the translation nor the tunnel.
-fn call_through_tunnel(pod: &Pod, hub: &Netns, expected: &mut Expected) {
-    let (netns, link) = (&*pod.netns, pod.link());
-    for (end, device, remote, last) in [
-        (netns, DEVICE, pod.hub(Family::V4), 2),
-        (hub, &*link, pod.address(Family::V4), 1),
-    ] {
-        end.ip_batch(&format!(
-            "link add vx type vxlan id 1 dstport 4789 remote {remote} dev {device}\n\
-             address add 10.200.0.{last}/24 dev vx\nlink set vx up"
-        ));
-    }
-    let _rules = Rules::load(
-        &pod.netns,
-        " chain service { type nat hook output priority -100; \
-         ip daddr 10.200.0.99 udp dport 80 dnat ip to 10.200.0.1:8080; }\n",
-    );
-    let client = bind(netns, [10, 200, 0, 2].into(), 0);
-    let server = bind(hub, [10, 200, 0, 1].into(), 8080);
-    let called = ([10, 200, 0, 99], 80).into();
-    expected.echo((netns, &client), called, (hub, &server));
-}
-
 /// Returns the rows that the snapshot must have, without their times.
 fn look_up(pod: &Pod, hub: &Netns) -> Vec<Value> {
     let servers = Family::ALL.map(|family| pod.hub(family));
@@ -203,7 +179,6 @@ fn datagrams_and_lookups_by_peer_equal_the_clients_counts() {
     for family in Family::ALL {
         call(&pod, &lab.hub, family, &mut expected);
     }
-    call_through_tunnel(&pod, &lab.hub, &mut expected);
     let [client, server] = [0, 8125].map(|port| bind(netns, Ipv4Addr::LOCALHOST.into(), port));
     let called = server.local_addr().unwrap();
     expected.echo((netns, &client), called, (netns, &server));

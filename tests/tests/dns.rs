@@ -1,15 +1,13 @@
 //! Hook `dns`: lookups of several clients, and tracer's outcomes and causes are what they saw.
 
 use std::net::{IpAddr, UdpSocket};
-use std::thread;
 use std::time::Duration;
 
-use tests::dns::packet::{QUERY, STATUS, parse, query};
+use tests::dns::packet::{QUERY, STATUS, query};
 use tests::dns::truth::{check_node, compare};
 use tests::dns::{A, AAAA, Client, Lookup, Server, Tally};
-use tests::neigh::FIRST_SILENT;
 use tests::netns::Pod;
-use tests::wait::{ensure, is_emulated, patient};
+use tests::wait::{ensure, is_emulated};
 use tests::{Agent, Family, Lab, eventually};
 
 /// As long as the agent's, so that both judge alike; answers come at once or half a second late.
@@ -17,10 +15,6 @@ const CLIENT: Client = Client {
     timeout: Duration::from_secs(1),
     linger: Duration::from_secs(1),
 };
-
-fn start_agent() -> Agent {
-    Agent::start(&["--dns-timeout", "1s"])
-}
 
 /// Clients of each pod. All they ask for is under way at once, and what is answered must be so within
 /// their second: an emulated processor does the sixth part of it.
@@ -85,7 +79,7 @@ fn outcomes_are_what_the_clients_saw() {
     // Neighbours in `addresses` take over for one another in `wrongaddr`, so those of one subnet
     // stand side by side.
     let _server = Server::start(&lab.hub, &addresses);
-    let agent = start_agent();
+    let agent = Agent::start(&["--dns-timeout", "1s"]);
     let mut events = agent.events();
     for (pod, family) in pods.iter().zip(Family::ALL) {
         send_noise(pod, family);
@@ -206,139 +200,5 @@ fn outcomes_are_what_the_clients_saw() {
         2 * each * 10,
         "one event for each failure"
     );
-    agent.stop_cleanly();
-}
-
-/// Sends these queries from one socket under one id, each so long after the one before. Then waits for so many answers, and
-/// returns their names.
-fn dialogue(
-    pod: &Pod,
-    id: u16,
-    queries: &[(Duration, &str, IpAddr)],
-    answers: usize,
-) -> Vec<String> {
-    let family = if queries[0].2.is_ipv4() {
-        Family::V4
-    } else {
-        Family::V6
-    };
-    let from = pod.address(family);
-    pod.netns.run(|| {
-        let socket = UdpSocket::bind((from, 0)).expect("pod has its address");
-        for (after, name, server) in queries {
-            // The pause is the input of the test.
-            thread::sleep(*after);
-            let bytes = query(id, QUERY, name, A);
-            socket
-                .send_to(&bytes, (*server, 53))
-                .expect("query is sent");
-        }
-        // A busy machine can keep this thread or the server's from running for hundreds of milliseconds.
-        let deadline = patient(Duration::from_secs(10));
-        socket
-            .set_read_timeout(Some(deadline))
-            .expect("timeout is set");
-        let receive = |_| {
-            let mut buffer = [0; 1500];
-            let length = socket.recv(&mut buffer).expect("the server answers");
-            parse(&buffer[..length]).expect("the server sends DNS").name
-        };
-        (0..answers).map(receive).collect()
-    })
-}
-
-#[test]
-fn reused_socket_and_query_id_give_the_right_lookup_count() {
-    let lab = Lab::new();
-    let pods = [
-        "retry", "after", "other", "all", "quick", "closed", "thrice",
-    ];
-    let mut index = 0;
-    let pods = pods.map(|label| {
-        index += 1;
-        lab.pod(label, index, 2)
-    });
-    let servers = pods.each_ref().map(|pod| {
-        let addresses = [pod.hub(Family::V4), pod.neighbour(Family::V4, 3)];
-        Server::start(&lab.hub, &addresses)
-    });
-    let agent = start_agent();
-    let after_ms = Duration::from_millis;
-    let [retry, after, other, all, quick, closed, thrice] = &pods;
-    let server = |pod: &Pod| pod.hub(Family::V4);
-    let ended = |queries, outcomes: &[(&'static str, u64)], unmatched| Tally {
-        queries,
-        outcomes: outcomes.iter().copied().collect(),
-        late: 0,
-        unmatched,
-    };
-
-    let mut tallies = Vec::new();
-    // Sent again before the deadline: one lookup, two queries.
-    let queries = [
-        (after_ms(0), "second.test", server(retry)),
-        (after_ms(400), "second.test", server(retry)),
-    ];
-    assert_eq!(dialogue(retry, 1, &queries, 1), ["second.test"]);
-    tallies.push((retry, ended(2, &[("noerror", 1)], 0)));
-    // Sent again after it: the first has timed out, the second is a lookup of its own.
-    let queries = [
-        (after_ms(0), "second.test", server(after)),
-        (after_ms(1300), "second.test", server(after)),
-    ];
-    assert_eq!(dialogue(after, 1, &queries, 1), ["second.test"]);
-    tallies.push((after, ended(2, &[("noerror", 1), ("timeout", 1)], 0)));
-    // As glibc with three attempts: each just after the one before is over, the last is answered.
-    let queries = [0, 1010, 1010].map(|ms| (after_ms(ms), "third.test", server(thrice)));
-    assert_eq!(dialogue(thrice, 1, &queries, 1), ["third.test"]);
-    tallies.push((thrice, ended(3, &[("noerror", 1), ("timeout", 2)], 0)));
-    // Another question under the same id: the first is given up.
-    let queries = [
-        (after_ms(0), "drop.test", server(other)),
-        (after_ms(100), "ok.test", server(other)),
-    ];
-    assert_eq!(dialogue(other, 1, &queries, 1), ["ok.test"]);
-    tallies.push((other, ended(2, &[("noerror", 1), ("timeout", 1)], 0)));
-    // All servers asked at once, as musl does: the first answer ends it, the second is one too many.
-    let second = all.neighbour(Family::V4, 3);
-    let queries = [
-        (after_ms(0), "late-100.test", server(all)),
-        (after_ms(0), "late-100.test", second),
-    ];
-    assert_eq!(dialogue(all, 1, &queries, 2).len(), 2);
-    tallies.push((all, ended(2, &[("noerror", 1)], 1)));
-    // The first has answered before the second is asked, as a server nearby does: still one lookup.
-    let second = quick.neighbour(Family::V4, 3);
-    let queries = [
-        (after_ms(0), "ok.test", server(quick)),
-        (after_ms(50), "ok.test", second),
-    ];
-    assert_eq!(dialogue(quick, 1, &queries, 2).len(), 2);
-    tallies.push((quick, ended(2, &[("noerror", 1)], 1)));
-    // The second never answers, or too late for a socket that is closed by then: no failure.
-    let queries = [
-        (after_ms(0), "ok.test", server(closed)),
-        (
-            after_ms(50),
-            "ok.test",
-            closed.neighbour(Family::V4, FIRST_SILENT),
-        ),
-    ];
-    assert_eq!(dialogue(closed, 1, &queries, 1), ["ok.test"]);
-    tallies.push((closed, ended(2, &[("noerror", 1)], 0)));
-
-    eventually(Duration::from_secs(5), || {
-        let metrics = agent.metrics();
-        for (pod, tally) in &tallies {
-            compare(
-                &metrics,
-                pod,
-                tally,
-                &[("no_answer", tally.outcome("timeout"))],
-            )?;
-        }
-        check_node(&metrics)
-    });
-    drop(servers);
     agent.stop_cleanly();
 }

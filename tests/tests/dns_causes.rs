@@ -1,112 +1,65 @@
-//! Hook `dns` with hook `drops`: what killed a lookup is named.
+//! Hook `dns` with hook `drops`: lookups that are lost at a neighbour or at the client's socket.
 
-use std::net::{IpAddr, UdpSocket};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv6Addr, UdpSocket};
+use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use tests::dns::packet::{QUERY, query};
-use tests::dns::scene::CLIENT;
+use tests::dns::scene::pod;
 use tests::dns::truth::{check_node, compare};
-use tests::dns::{A, Lookup, Server, Tally};
+use tests::dns::{A, Lookup, Scene, Server, Tally};
+use tests::entries::entries;
 use tests::neigh::{FIRST_SILENT, burst, table_fulls};
-use tests::netns::Pod;
+use tests::netns::{DEVICE, Netns, Pod, await_ipv6};
+use tests::router::Wiring;
 use tests::unresolved::NeighbourTimeout;
 use tests::wait::await_eq;
-use tests::{Agent, Family, Lab, Thresholds, eventually};
+use tests::{Agent, Family, Lab, Thresholds, eventually, on_one_cpu};
 
-fn start_agent() -> Agent {
-    Agent::start(&["--dns-timeout", "1s"])
-}
+/// What the kernel says when it frees what waited for a neighbour; IPv6 gives no reason.
+const UNRESOLVED: [&str; 2] = ["neigh_failed", "not_specified"];
+/// Few enough for a burst to overflow the table.
+const LIMITS: [u64; 3] = [32, 64, 64];
 
-/// All lookups of one pod get no answer, and tracer has to name the cause.
-fn one_cause(
-    agent: &Agent,
-    pod: &Pod,
-    cause: &str,
-    reason: &str,
-    to: u16,
-    expected: &[(&str, u64)],
-) {
-    let _timeout = NeighbourTimeout::start(&pod.netns, "eth0");
-    let mut events = agent.events();
-    let mut lookups = Vec::new();
-    for family in Family::ALL {
-        for n in 0..4 {
-            let mut lookup = Lookup::new(format!("ok-{n}.test"), A, pod.neighbour(family, to));
-            lookup.connected = n % 2 == 1;
-            lookups.push(lookup);
-        }
-    }
-    let tally = CLIENT.run(pod, lookups);
-    assert_eq!(tally.unanswered(), 8, "{tally:?}");
-    let event = events.wait(Duration::from_secs(2), |event| {
-        event.is("dns_failure", pod.netns.name()) && event.text("cause") == cause
-    });
-    let shown = event.text("drop_reason");
-    // IPv6 frees what waited for a neighbour without a reason (ndisc_error_report): the cause is
-    // told from the place.
-    let unspecified = event.text("server").starts_with('[') && shown == "not_specified";
-    assert!(
-        shown == reason || (reason == "neigh_failed" && unspecified),
-        "{}",
-        event.json
-    );
-    eventually(Duration::from_secs(5), || {
-        let metrics = agent.metrics();
-        compare(&metrics, pod, &tally, expected)?;
-        check_node(&metrics)
-    });
-}
-
-/// Sets a parameter of the pod's neighbours.
-fn set_neigh(pod: &Pod, key: &str, value: &str) {
-    pod.netns.run(|| {
+/// All on one CPU: it hears of the answer, and of its end.
+#[test]
+fn unread_answers_at_socket_close_count_as_answered() {
+    on_one_cpu(|| {
+        const ASKED: u16 = 10;
+        /// What the kernel may take to free a socket, and less than tracer waits for its answer's end.
+        const GRACE: Duration = Duration::from_millis(50);
+        let (_lab, mut scene) = Scene::new(Wiring::Routed);
         for family in Family::ALL {
-            let path = format!("/proc/sys/net/{}/neigh/eth0/{key}", family.label());
-            std::fs::write(&path, value).unwrap_or_else(|e| panic!("cannot write to {path}: {e}"));
+            let server = (scene.address(family), 53);
+            let any = scene.client.address(family);
+            scene.client.netns.run(|| {
+                for id in 0..ASKED {
+                    let socket = UdpSocket::bind((any, 0)).expect("sockets can be made");
+                    let sent = socket.send_to(&query(id, QUERY, "ok-unread.test", A), server);
+                    sent.expect("nothing is in the way");
+                    let wait = Some(Duration::from_secs(5));
+                    socket.set_read_timeout(wait).expect("timeouts can be set");
+                    let there = socket.peek(&mut [0; 512]).expect("it is answered");
+                    assert!(there > 12, "the lab failed: {there} bytes");
+                    drop(socket);
+                    thread::sleep(GRACE);
+                }
+            });
+            scene.tally.queries += u64::from(ASKED);
+            *scene.tally.outcomes.entry("noerror").or_default() += u64::from(ASKED);
         }
+        scene.settle();
     });
 }
 
-/// Each case has its own pod.
 #[test]
-fn a_closed_port_an_absent_server_and_a_full_socket_are_named() {
-    let lab = Lab::new();
-    let [closed, absent] =
-        [("closed", 1), ("absent", 2)].map(|(name, index)| lab.pod(name, index, 2));
-    let deaf = lab.pod("deaf", 3, 1);
-    let agent = start_agent();
-    for (pod, cause, reason, to) in [
-        (&closed, "port_unreachable", "no_socket", 1),
-        (
-            &absent,
-            "neighbour_unresolved",
-            "neigh_failed",
-            FIRST_SILENT,
-        ),
-    ] {
-        one_cause(&agent, pod, cause, reason, to, &[(cause, 8)]);
-    }
-    answers_dropped_by_a_full_socket_count_as_timeouts(&agent, &lab, &deaf);
-    agent.stop_cleanly();
-}
-
-#[test]
-fn a_full_queue_of_a_neighbour_is_named() {
-    let lab = Lab::new();
-    let pod = lab.pod("cause", 1, 2);
-    // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
-    set_neigh(&pod, "unres_qlen_bytes", "1");
-    let agent = start_agent();
-    let expected = [("neighbour_queue_full", 6), ("neighbour_unresolved", 2)];
-    one_cause(
-        &agent,
-        &pod,
-        "neighbour_queue_full",
-        "neigh_queuefull",
-        FIRST_SILENT,
-        &expected,
-    );
-    agent.stop_cleanly();
+fn an_absent_host_a_full_queue_and_a_full_socket_are_named() {
+    let (lab, mut scene) = Scene::new(Wiring::Routed);
+    answers_dropped_by_a_full_socket_count_as_timeouts(&scene.agent, &lab, &pod(&lab, "deaf", 9));
+    queries_that_wait_for_an_absent_neighbour_are_named(&mut scene);
+    scene.settle();
 }
 
 fn answers_dropped_by_a_full_socket_count_as_timeouts(agent: &Agent, lab: &Lab, pod: &Pod) {
@@ -151,66 +104,111 @@ fn answers_dropped_by_a_full_socket_count_as_timeouts(agent: &Agent, lab: &Lab, 
     });
 }
 
-/// Lookups while the pod cannot have a neighbour entry more.
-fn table_full(family: Family) {
-    let mut lab = Lab::new();
-    let pod = lab.pod("full", 1, 40);
-    let servers: Vec<IpAddr> = (1..=41)
-        .filter(|n| *n != 2)
-        .map(|n| pod.neighbour(family, n))
-        .collect();
-    let _server = Server::start(&lab.hub, &servers);
-    let agent = start_agent();
-    let mut events = agent.events();
-    let known = pod.hub(family);
-    let mut tally = CLIENT.run(&pod, vec![Lookup::new("ok-first.test", A, known)]);
-    assert_eq!(tally.outcome("noerror"), 1, "{tally:?}");
-
-    let fulls = table_fulls(family);
-    let limits = Thresholds::set(lab.lock(), [32, 64, 64]);
-    burst(&pod, family, FIRST_SILENT, 150);
-    // To servers whose neighbour entry is still to be made, and to the one that is known.
-    let mut lookups = Vec::new();
-    for (n, server) in servers.iter().skip(1).enumerate() {
-        let mut cold = Lookup::new(format!("ok-cold-{n}.test"), A, *server);
-        cold.connected = n % 2 == 1;
-        lookups.push(cold);
-        lookups.push(Lookup::new(format!("ok-warm-{n}.test"), A, known));
+fn queries_that_wait_for_an_absent_neighbour_are_named(scene: &mut Scene) {
+    let link = scene.far.link();
+    let _timeout = NeighbourTimeout::start(&scene.router, &link);
+    for family in Family::ALL {
+        let key = format!("{}/neigh/{link}/unres_qlen_bytes", family.label());
+        scene.router.sysctl(&key, "1");
     }
-    let during = CLIENT.run(&pod, lookups);
+    // Room for one packet: each pushes out the one before, and the last dies with the neighbour.
+    for family in Family::ALL {
+        let nobody = scene.far.neighbour(family, FIRST_SILENT);
+        let asked: Vec<Lookup> = (0..4)
+            .map(|n| Lookup::new(format!("ok-{n}.test"), A, nobody))
+            .collect();
+        let tally = scene.ask(&asked);
+        assert_eq!(tally.outcome("timeout"), 4, "the lab failed: {tally:?}");
+        *scene.causes.entry("neighbour_queue_full").or_default() += 3;
+        *scene.causes.entry("neighbour_unresolved").or_default() += 1;
+        scene.expect(
+            "queue",
+            &asked[..3],
+            "neighbour_queue_full",
+            &["neigh_queuefull"],
+        );
+        scene.expect(
+            "last in the queue",
+            &asked[3..],
+            "neighbour_unresolved",
+            &UNRESOLVED,
+        );
+    }
+}
+
+/// Server addresses in a namespace, in the /64 of `like`, no two of which share a multicast group to
+/// be solicited by.
+fn servers(netns: &Netns, device: &str, like: IpAddr) -> Vec<IpAddr> {
+    let IpAddr::V6(like) = like else {
+        panic!("{like} has no multicast group");
+    };
+    let [a, b, c, d, ..] = like.segments();
+    let all: Vec<IpAddr> = (1..=100)
+        .map(|n| Ipv6Addr::new(a, b, c, d, 1, 0, 0x77, n).into())
+        .collect();
+    let commands: Vec<String> = all
+        .iter()
+        .map(|address| format!("address add {address}/64 dev {device} nodad"))
+        .collect();
+    netns.ip_batch(&commands.join("\n"));
+    await_ipv6(netns, device, all.len());
+    all
+}
+
+/// The client asks all of them while the table has no room for all: some have no entry, and some have
+/// one but not the group to solicit them by. All lookups that fail do for the full table.
+fn solicitations_meet_a_full_table(
+    scene: &mut Scene,
+    lab: &mut Lab,
+    (from, device): (&Arc<Netns>, &str),
+    servers: &[IpAddr],
+) {
+    let filler = lab.pod("filler", 9, 1);
+    let _timeout = NeighbourTimeout::start(from, device);
+    let asked: Vec<Lookup> = servers
+        .iter()
+        .map(|server| Lookup::new("ok.test", A, *server))
+        .collect();
+    let fulls = table_fulls(Family::V6);
+    let limits = Thresholds::set(lab.lock(), LIMITS);
+    burst(&filler, Family::V6, FIRST_SILENT, 30);
+    let (mut waited, mut resolved) = (BTreeSet::new(), BTreeSet::new());
+    let tally = thread::scope(|scope| {
+        let client = scope.spawn(|| scene.ask(&asked));
+        while !client.is_finished() {
+            for entry in entries(from, Family::V6) {
+                match &*entry.state {
+                    "INCOMPLETE" | "FAILED" => waited.insert(entry.address),
+                    _ => resolved.insert(entry.address),
+                };
+            }
+        }
+        client.join().expect("the client ends")
+    });
     drop(limits);
-    let grown = table_fulls(family) - fulls;
-    let lost = during.outcome("timeout");
-    assert!(
-        grown > 0 && lost > 0,
-        "the lab failed: table_fulls grew by {grown}, {lost} lost"
-    );
-    assert!(
-        during.outcome("noerror") >= 39,
-        "the known server answers: {during:?}"
-    );
-    tally.add(&during);
-
-    let event = events.wait(Duration::from_secs(2), |event| {
-        event.is("dns_failure", pod.netns.name()) && event.text("qname").starts_with("ok-cold")
-    });
-    let shown = &event.json;
-    assert_eq!(shown["cause"], "neighbour_table_full", "{shown}");
-    assert_eq!(shown["outcome"], "timeout", "{shown}");
-    eventually(Duration::from_secs(5), || {
-        let metrics = agent.metrics();
-        compare(&metrics, &pod, &tally, &[("neighbour_table_full", lost)])?;
-        check_node(&metrics)
-    });
-    agent.stop_cleanly();
+    let lost = tally.outcome("timeout");
+    // These had an entry and were solicited in vain, though the servers answer.
+    let unsolicited = waited
+        .difference(&resolved)
+        .filter(|address| servers.contains(address))
+        .count();
+    let grown = table_fulls(Family::V6) - fulls;
+    eprintln!("{lost} lost, {unsolicited} of them with an entry; {grown} refused");
+    assert!(grown > 0 && unsolicited > 0, "the lab failed: {tally:?}");
+    *scene.causes.entry("neighbour_table_full").or_default() += lost;
 }
 
-#[test]
-fn lookups_lost_to_a_full_ipv4_table_report_table_full() {
-    table_full(Family::V4);
-}
+/// Changes the limits of the kernel's neighbour tables.
+mod alone {
+    use super::*;
 
-#[test]
-fn lookups_lost_to_a_full_ipv6_table_report_table_full() {
-    table_full(Family::V6);
+    #[test]
+    fn queries_behind_a_refused_solicitation_report_table_full() {
+        let (mut lab, mut scene) = Scene::new(Wiring::Routed);
+        let (hub, pod) = (Arc::clone(&scene.router), scene.client.clone());
+        let all = servers(&hub, &pod.link(), pod.hub(Family::V6));
+        let _server = Server::start(&hub, &all);
+        solicitations_meet_a_full_table(&mut scene, &mut lab, (&pod.netns, DEVICE), &all);
+        scene.settle();
+    }
 }

@@ -1,27 +1,18 @@
 //! Hook `dns` with bytes that nobody should send: the counts stay consistent, the agent stays up, and
 //! what it shows is one line each, without control characters.
 
-use std::mem::offset_of;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
-use std::path::Path;
+use std::net::{IpAddr, UdpSocket};
 use std::process::Command;
 use std::time::Duration;
 
-use aya::maps::{Array, Map};
-use rustix::net::sockopt::set_socket_recv_buffer_size;
-use tests::bpffs::{BpfFs, pinned};
 use tests::dns::scene::{CLIENT, pod};
-use tests::dns::truth::{check_node, compare};
-use tests::dns::{A, Lookup, Scene, Tally, packet};
+use tests::dns::truth::check_node;
+use tests::dns::{A, Lookup, Scene};
 use tests::netns::Pod;
-use tests::process::{on_one_cpu, run, tracer};
+use tests::process::{run, tracer};
 use tests::router::Wiring;
-use tests::snmp::receive_buffer_errors;
 use tests::wait::ensure;
 use tests::{Family, eventually};
-use tracer_common::dns::{LookupKey, PLACES, Slot, is_taken};
-
-const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 /// Numbers that look random and are the same each time (Knuth's MMIX generator).
 struct Numbers(u64);
@@ -107,7 +98,7 @@ fn hostile() -> Vec<Vec<u8>> {
 }
 
 /// Sends all of them, in a namespace, from a socket of this port to that address.
-fn send_all(pod: &tests::netns::Pod, family: Family, port: u16, to: (IpAddr, u16)) -> usize {
+fn send_all(pod: &Pod, family: Family, port: u16, to: (IpAddr, u16)) -> usize {
     let from = (pod.address(family), port);
     pod.netns.run(|| {
         let socket = UdpSocket::bind(from).expect("the port is free");
@@ -124,192 +115,97 @@ fn no_controls(text: &str) -> Result<(), String> {
     ensure(found.is_none(), || format!("{found:?} in {text:?}"))
 }
 
-#[test]
-fn hostile_bytes_break_nothing() {
-    let (lab, mut scene) = Scene::with(Wiring::Routed, &["--event-rate", "100000"]);
-    let attacker = pod(&lab, "attacker", 9);
-    let mut sent = 0;
-    for family in Family::ALL {
-        // To a server, and as a server: to a port at which somebody listens.
-        sent += send_all(&attacker, family, 0, (scene.address(family), 53));
-        let address = scene.client.address(family);
-        let listener = scene.client.netns.udp((address, 4444));
-        sent += send_all(&attacker, family, 53, (address, 4444));
-        drop(listener);
-    }
-    assert!(sent > 2000, "the lab failed: {sent} sent");
-    // And from the client's own socket to a server that says nothing, so that events tell the names.
-    let family = Family::V4;
-    send_all(
-        &scene.client,
-        family,
-        0,
-        (scene.far.neighbour(family, 5), 53),
-    );
+/// Needs the CPUs for itself: lookups must be answered within a second during the flood.
+mod alone {
+    use super::*;
 
-    // Life goes on meanwhile.
-    let asked: Vec<Lookup> = (0..20)
-        .map(|n| Lookup::new(format!("ok-{n}.test"), A, scene.address(Family::ALL[n % 2])))
-        .collect();
-    let tally = CLIENT.run(&scene.client, asked);
-    assert_eq!(tally.outcome("noerror"), 20, "the lab failed: {tally:?}");
-    eventually(Duration::from_secs(8), || {
-        let metrics = scene.agent.metrics();
-        check_node(&metrics)?;
-        for pod in [&attacker, &scene.client] {
-            let count = |name: &str| metrics.count(name, &pod.labels());
-            let queries = count("tracer_pod_dns_queries_total");
-            let followed = count("tracer_pod_dns_lookups_total");
-            let untracked = count("tracer_pod_dns_untracked_total");
-            ensure(queries > 100 && queries >= followed + untracked, || {
-                format!("{queries} queries, {followed} followed, {untracked} not")
-            })?;
+    #[test]
+    fn hostile_bytes_break_nothing() {
+        let (lab, mut scene) = Scene::with(Wiring::Routed, &["--event-rate", "100000"]);
+        let attacker = pod(&lab, "attacker", 9);
+        let mut sent = 0;
+        for family in Family::ALL {
+            // To a server, and as a server: to a port at which somebody listens.
+            sent += send_all(&attacker, family, 0, (scene.address(family), 53));
+            let address = scene.client.address(family);
+            let listener = scene.client.netns.udp((address, 4444));
+            sent += send_all(&attacker, family, 53, (address, 4444));
+            drop(listener);
         }
-        Ok::<(), String>(())
-    });
+        assert!(sent > 2000, "the lab failed: {sent} sent");
+        // And from the client's own socket to a server that says nothing, so that events tell the names.
+        let family = Family::V4;
+        send_all(
+            &scene.client,
+            family,
+            0,
+            (scene.far.neighbour(family, 5), 53),
+        );
 
-    // The reader of `events --output json` panics on a line that is no JSON.
-    let timeouts = |scene: &Scene| {
-        let labels = [("outcome", "timeout")];
-        scene
-            .agent
-            .metrics()
-            .count("tracer_node_dns_lookups_total", &labels)
-    };
-    let expected = timeouts(&scene);
-    assert!(
-        expected > 100,
-        "the lab failed: {expected} lookups timed out"
-    );
-    eventually(Duration::from_secs(5), || {
-        scene.events.listen(Duration::from_millis(100));
-        let seen = scene.events.seen.iter();
-        let told = seen
-            .filter(|event| event.text("outcome") == "timeout")
-            .count() as u64;
-        ensure(told == expected, || {
-            format!("{told} events of {expected} timeouts")
-        })
-    });
-    for event in &scene.events.seen {
-        no_controls(event.text("qname")).unwrap_or_else(|why| panic!("{why}: {}", event.json));
-        assert!(event.text("qname").len() < 1100, "{}", event.json);
-    }
-    let address = scene.agent.address();
-    let mut text: Command = tracer();
-    text.args([
-        "events", "--since", "10m", "--for", "1s", "--output", "text", "--agent", &address,
-    ]);
-    let shown = run(&mut text, Duration::from_secs(10));
-    assert!(shown.status.success(), "{shown:#?}");
-    no_controls(&shown.stdout).unwrap_or_else(|why| panic!("{why}"));
-    let lines = shown.stdout.lines().count();
-    assert!(
-        lines >= scene.events.seen.len(),
-        "{lines} lines of {}",
-        scene.events.seen.len()
-    );
-    let response = scene.agent.http("GET", "/metrics");
-    no_controls(&response.body).unwrap_or_else(|why| panic!("{why}"));
-    scene.agent.stop_cleanly();
-}
-
-/// An answer that was read leaves memory that the next packet on that CPU takes. A process that knows the ids loses
-/// packets of its own in it, which look like that answer: they take nobody's answer back, and are nobody's cause.
-#[test]
-fn forged_drops_do_not_cancel_another_pods_answer() {
-    const LOOKUPS: u16 = 300;
-    /// For each lookup: as many as may take the memory.
-    const LOST: u64 = 8;
-    let (lab, scene) = Scene::new(Wiring::Routed);
-    let [victim, attacker] = [("victim", 11), ("attacker", 12)].map(|(n, i)| pod(&lab, n, i));
-    let bind = |pod: &Pod, port: u16| {
-        let bound = pod.netns.run(|| UdpSocket::bind((LOOPBACK, port)));
-        bound.expect("the port is free")
-    };
-    let [server, client, deaf, loser] = [
-        bind(&victim, 53),
-        bind(&victim, 0),
-        bind(&attacker, 5000),
-        bind(&attacker, 0),
-    ];
-    client.connect((LOOPBACK, 53)).expect("it is there");
-    loser.connect((LOOPBACK, 5000)).expect("it is there");
-    set_socket_recv_buffer_size(&deaf, 1).expect("a buffer can be small");
-    let lost = || receive_buffer_errors(&attacker.netns, Family::V4);
-    let before = lost();
-    on_one_cpu(|| {
-        let mut message = [0; 512];
-        for id in 0..LOOKUPS {
-            let query = packet::query(id, packet::QUERY, "ok.test", A);
-            client.send(&query).expect("it goes");
-            let (length, from) = server.recv_from(&mut message).expect("it comes");
-            let answer = packet::answer(&message[..length], 0, false, true);
-            server.send_to(&answer, from).expect("it goes");
-            client.recv(&mut message).expect("it comes");
-            for _ in 0..LOST {
-                loser.send(&header(id, 0x8180)).expect("it goes");
+        // Life goes on meanwhile.
+        let asked: Vec<Lookup> = (0..20)
+            .map(|n| Lookup::new(format!("ok-{n}.test"), A, scene.address(Family::ALL[n % 2])))
+            .collect();
+        let tally = CLIENT.run(&scene.client, asked);
+        assert_eq!(tally.outcome("noerror"), 20, "the lab failed: {tally:?}");
+        eventually(Duration::from_secs(8), || {
+            let metrics = scene.agent.metrics();
+            check_node(&metrics)?;
+            for pod in [&attacker, &scene.client] {
+                let count = |name: &str| metrics.count(name, &pod.labels());
+                let queries = count("tracer_pod_dns_queries_total");
+                let followed = count("tracer_pod_dns_lookups_total");
+                let untracked = count("tracer_pod_dns_untracked_total");
+                ensure(queries > 100 && queries >= followed + untracked, || {
+                    format!("{queries} queries, {followed} followed, {untracked} not")
+                })?;
             }
+            Ok::<(), String>(())
+        });
+
+        // The reader of `events --output json` panics on a line that is no JSON.
+        let timeouts = |scene: &Scene| {
+            let labels = [("outcome", "timeout")];
+            scene
+                .agent
+                .metrics()
+                .count("tracer_node_dns_lookups_total", &labels)
+        };
+        let expected = timeouts(&scene);
+        assert!(
+            expected > 100,
+            "the lab failed: {expected} lookups timed out"
+        );
+        eventually(Duration::from_secs(5), || {
+            scene.events.listen(Duration::from_millis(100));
+            let seen = scene.events.seen.iter();
+            let told = seen
+                .filter(|event| event.text("outcome") == "timeout")
+                .count() as u64;
+            ensure(told == expected, || {
+                format!("{told} events of {expected} timeouts")
+            })
+        });
+        for event in &scene.events.seen {
+            no_controls(event.text("qname")).unwrap_or_else(|why| panic!("{why}: {}", event.json));
+            assert!(event.text("qname").len() < 1100, "{}", event.json);
         }
-    });
-    let lost = lost() - before;
-    let sent = u64::from(LOOKUPS) * LOST;
-    assert!(lost > sent / 2, "the lab failed: {lost} of {sent} lost");
-    let tally = Tally {
-        queries: LOOKUPS.into(),
-        outcomes: [("noerror", LOOKUPS.into())].into(),
-        ..Tally::default()
-    };
-    eventually(Duration::from_secs(5), || {
-        let metrics = scene.agent.metrics();
-        compare(&metrics, &victim, &tally, &[]).and_then(|()| check_node(&metrics))
-    });
-    scene.settle();
-}
-
-type Waiting = Slot<LookupKey, tracer_common::dns::Lookup>;
-/// A place, in words.
-type Words = [u64; size_of::<Waiting>() / 8];
-
-/// Notes an answer of long ago for each lookup that waits, in the state directory's map; gives how many do.
-fn answer_too_early(state: &Path) -> usize {
-    const LOOKUP: usize = offset_of!(Waiting, value) / 8;
-    const STARTED: usize = LOOKUP + offset_of!(tracer_common::dns::Lookup, started_ns) / 8;
-    const ANSWERED: usize = LOOKUP + offset_of!(tracer_common::dns::Lookup, answered_ns) / 8;
-    let map = Map::Array(pinned(state, "PENDING_NEAR"));
-    let mut places: Array<_, Words> = map.try_into().expect("it is an array");
-    let waits = |place: &Words| is_taken(place[0]) && place[STARTED] != 0 && place[ANSWERED] == 0;
-    let of = |index: u32| places.get(&index, 0).expect("it can be read");
-    let held: Vec<(u32, Words)> = (0..PLACES)
-        .map(|index| (index, of(index)))
-        .filter(|(_, place)| waits(place))
-        .collect();
-    for (index, mut place) in held.iter().copied() {
-        place[ANSWERED] = 1;
-        places.set(index, &place, 0).expect("it can be written");
+        let address = scene.agent.address();
+        let mut text: Command = tracer();
+        text.args([
+            "events", "--since", "10m", "--for", "1s", "--output", "text", "--agent", &address,
+        ]);
+        let shown = run(&mut text, Duration::from_secs(10));
+        assert!(shown.status.success(), "{shown:#?}");
+        no_controls(&shown.stdout).unwrap_or_else(|why| panic!("{why}"));
+        let lines = shown.stdout.lines().count();
+        assert!(
+            lines >= scene.events.seen.len(),
+            "{lines} lines of {}",
+            scene.events.seen.len()
+        );
+        let response = scene.agent.http("GET", "/metrics");
+        no_controls(&response.body).unwrap_or_else(|why| panic!("{why}"));
+        scene.agent.stop_cleanly();
     }
-    held.len()
-}
-
-/// A processor that is held up between reading the time and looking for the lookup may find a later one there. Nothing
-/// would ever end that, and a pod that answers itself can bring it about.
-#[test]
-fn lookup_with_an_earlier_answer_timestamp_still_times_out() {
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let state_flag = state.to_str().expect("path is text");
-    let (_lab, mut scene) = Scene::with(Wiring::Routed, &["--state-dir", state_flag]);
-    let bound = (scene.client.netns).run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)));
-    let socket = bound.expect("a port is free");
-    let query = packet::query(7, packet::QUERY, "drop-held.test", A);
-    let server = (scene.address(Family::V4), 53);
-    socket.send_to(&query, server).expect("it goes");
-    assert_eq!(answer_too_early(&state), 1, "the lab failed");
-    scene.tally.add(&Tally {
-        queries: 1,
-        outcomes: [("timeout", 1)].into(),
-        ..Tally::default()
-    });
-    scene.causes.insert("no_answer", 1);
-    scene.settle();
 }

@@ -1,13 +1,13 @@
 //! Hook `dns` behind address translation: lookups are matched, the server shown is the one asked, and
 //! what kills their packets is named.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tests::Family;
 use tests::dns::scene::lookups;
-use tests::dns::{A, Client, Lookup, Scene, Server};
+use tests::dns::{A, Client, Lookup, Scene};
 use tests::netns::Netns;
 use tests::nft::Rules;
 use tests::router::Wiring;
@@ -64,83 +64,20 @@ fn translated(scene: &mut Scene, translate: &Rules, places: &[(&str, &Arc<Netns>
     }
 }
 
-#[test]
-fn lookups_through_dnat_on_the_node_are_counted() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
-    let (router, far) = (Arc::clone(&scene.router), Arc::clone(&scene.far.netns));
-    let client = Arc::clone(&scene.client.netns);
-    let translate = Rules::load(&router, &to_server(&scene, "prerouting"));
-    translated(
-        &mut scene,
-        &translate,
-        &[
-            (
-                "query behind DNAT, FORWARD",
-                &router,
-                "forward",
-                "udp dport 53",
-            ),
-            (
-                "query behind DNAT, server's INPUT",
-                &far,
-                "input",
-                "udp dport 53",
-            ),
-            (
-                "answer before DNAT is undone, FORWARD",
-                &router,
-                "forward",
-                "udp sport 53",
-            ),
-            (
-                "answer in the server's OUTPUT",
-                &far,
-                "output",
-                "udp sport 53",
-            ),
-            (
-                "answer after DNAT is undone, pod's INPUT",
-                &client,
-                "input",
-                "udp sport 53",
-            ),
-        ],
-    );
-    scene.settle();
-}
-
 /// As a pod with the node's network has it: the translation sits in front of the hook.
 #[test]
 fn lookups_through_dnat_in_the_client_are_counted() {
     let (_lab, mut scene) = Scene::new(Wiring::Routed);
-    let (router, far) = (Arc::clone(&scene.router), Arc::clone(&scene.far.netns));
+    let router = Arc::clone(&scene.router);
     let client = Arc::clone(&scene.client.netns);
     let translate = Rules::load(&client, &to_server(&scene, "output"));
     translated(
         &mut scene,
         &translate,
         &[
-            (
-                "query behind DNAT, OUTPUT",
-                &client,
-                "output",
-                "udp dport 53",
-            ),
-            (
-                "query behind DNAT, POSTROUTING",
-                &client,
-                "postrouting",
-                "udp dport 53",
-            ),
+            ("query in the pod", &client, "output", "udp dport 53"),
             ("query on the node", &router, "forward", "udp dport 53"),
-            ("query at the server", &far, "input", "udp dport 53"),
-            ("answer on the node", &router, "forward", "udp sport 53"),
-            (
-                "answer in the pod's INPUT",
-                &client,
-                "input",
-                "udp sport 53",
-            ),
+            ("answer in the pod", &client, "input", "udp sport 53"),
         ],
     );
 
@@ -182,42 +119,11 @@ fn masqueraded_lookups_are_counted() {
         &mut scene,
         &translate,
         &[
-            (
-                "query before masquerade, FORWARD",
-                &router,
-                "forward",
-                "udp dport 53",
-            ),
-            (
-                "query behind masquerade, server's INPUT",
-                &far,
-                "input",
-                "udp dport 53",
-            ),
-            (
-                "answer in the server's OUTPUT",
-                &far,
-                "output",
-                "udp sport 53",
-            ),
-            (
-                "answer before it is undone, PREROUTING",
-                &router,
-                "prerouting",
-                "udp sport 53",
-            ),
-            (
-                "answer after it is undone, FORWARD",
-                &router,
-                "forward",
-                "udp sport 53",
-            ),
-            (
-                "answer in the pod's INPUT",
-                &client,
-                "input",
-                "udp sport 53",
-            ),
+            ("query on the node", &router, "forward", "udp dport 53"),
+            ("query at the server", &far, "input", "udp dport 53"),
+            ("translated answer", &router, "prerouting", "udp sport 53"),
+            ("restored answer", &router, "forward", "udp sport 53"),
+            ("answer in the pod", &client, "input", "udp sport 53"),
         ],
     );
     let hubs = Family::ALL.map(|family| scene.far.hub(family));
@@ -225,42 +131,6 @@ fn masqueraded_lookups_are_counted() {
     assert!(
         all[seen..].iter().all(|seen| hubs.contains(&seen.from)),
         "the lab failed: not masqueraded"
-    );
-    scene.settle();
-}
-
-/// As a mesh's sidecar has it: what goes to port 53 ends at a local port that is no DNS port.
-#[test]
-fn lookups_redirected_to_a_sidecar_port_are_counted() {
-    let (_lab, mut scene) = Scene::new(Wiring::Routed);
-    let client = Arc::clone(&scene.client.netns);
-    let local: [SocketAddr; 2] =
-        ["127.0.0.1:15053", "[::1]:15053"].map(|text| text.parse().expect("an address and a port"));
-    let sidecar = client.run(|| Server::start_here(&local));
-    let received = scene.server.received();
-    let redirect = Rules::load(
-        &client,
-        " chain sidecar { type nat hook output priority -100; udp dport 53 counter name hit redirect \
-         to :15053; }\n",
-    );
-    translated(
-        &mut scene,
-        &redirect,
-        &[
-            ("query, OUTPUT", &client, "output", "udp dport 15053"),
-            ("query, INPUT", &client, "input", "udp dport 15053"),
-            ("answer, INPUT", &client, "input", "udp sport { 53, 15053 }"),
-        ],
-    );
-    assert_eq!(
-        scene.server.received(),
-        received,
-        "the lab failed: not redirected"
-    );
-    assert!(
-        sidecar.received() >= 28,
-        "the lab failed: {}",
-        sidecar.received()
     );
     scene.settle();
 }

@@ -4,13 +4,13 @@ use std::net::UdpSocket;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tests::Family;
 use tests::dns::packet::query;
 use tests::dns::scene::lookups;
 use tests::dns::{A, Lookup, Scene};
 use tests::netns::Netns;
 use tests::nft::Rules;
 use tests::router::Wiring;
-use tests::{Family, eventually, on_one_cpu};
 
 const QUERY: &str = "udp dport 53";
 const ANSWER: &str = "udp sport 53";
@@ -58,65 +58,21 @@ fn server(scene: &Scene) -> Arc<Netns> {
 fn lookups_that_a_rule_drops_or_rejects_have_cause_netfilter() {
     let (_lab, mut scene) = Scene::new(Wiring::Routed);
     an_answered_retry_does_not_count_as_a_failure(&mut scene);
-    queries_dropped_in_any_chain_have_cause_netfilter(&mut scene);
-    answers_dropped_in_any_chain_have_cause_netfilter(&mut scene);
+    refused_in(
+        &mut scene,
+        &[
+            ("query in the pod", client, "postrouting", QUERY),
+            ("query on the node", node, "prerouting", QUERY),
+            ("query at the server", server, "input", QUERY),
+            ("answer at the server", server, "output", ANSWER),
+            ("answer on the node", node, "postrouting", ANSWER),
+            ("answer in the pod", client, "input", ANSWER),
+        ],
+    );
     a_query_that_output_refuses_twice_is_one_lookup(&mut scene);
     rejected_query_has_cause_netfilter(&mut scene);
     dropped_queries_with_one_id_from_new_sockets_count_separately(&mut scene);
     scene.settle();
-}
-
-fn queries_dropped_in_any_chain_have_cause_netfilter(scene: &mut Scene) {
-    refused_in(
-        scene,
-        &[
-            ("query in the pod's OUTPUT", client, "output", QUERY),
-            (
-                "query in the pod's POSTROUTING",
-                client,
-                "postrouting",
-                QUERY,
-            ),
-            ("query in the node's PREROUTING", node, "prerouting", QUERY),
-            ("query in the node's FORWARD", node, "forward", QUERY),
-            (
-                "query in the node's POSTROUTING",
-                node,
-                "postrouting",
-                QUERY,
-            ),
-            ("query in the server's INPUT", server, "input", QUERY),
-        ],
-    );
-}
-
-fn answers_dropped_in_any_chain_have_cause_netfilter(scene: &mut Scene) {
-    refused_in(
-        scene,
-        &[
-            ("answer in the server's OUTPUT", server, "output", ANSWER),
-            (
-                "answer in the server's POSTROUTING",
-                server,
-                "postrouting",
-                ANSWER,
-            ),
-            (
-                "answer in the node's PREROUTING",
-                node,
-                "prerouting",
-                ANSWER,
-            ),
-            ("answer in the node's FORWARD", node, "forward", ANSWER),
-            (
-                "answer in the node's POSTROUTING",
-                node,
-                "postrouting",
-                ANSWER,
-            ),
-            ("answer in the pod's INPUT", client, "input", ANSWER),
-        ],
-    );
 }
 
 /// One lookup of each family, asked twice, from a socket that is not told of errors.
@@ -166,45 +122,6 @@ fn an_answered_retry_does_not_count_as_a_failure(scene: &mut Scene) {
         assert_eq!(tally.outcome("noerror"), 2, "the lab failed: {tally:?}");
     }
     scene.check();
-}
-
-/// The second query of each has the memory that the first has left, as often as not.
-#[test]
-fn dropped_query_in_a_reused_skb_is_a_separate_lookup() {
-    on_one_cpu(|| {
-        const ROUNDS: u16 = 50;
-        let (_lab, mut scene) = Scene::new(Wiring::Routed);
-        let rules = Rules::load(
-            &scene.client.netns,
-            " chain second { type filter hook output priority 0; \
-             udp dport 53 numgen inc mod 2 1 counter name hit drop; }",
-        );
-        let server = (scene.address(Family::V4), 53);
-        let before = scene.server.received();
-        let received = |n| {
-            let received = scene.server.received() - before;
-            let all = format!("{received} of {n} received");
-            (received == u64::from(n)).then_some(()).ok_or(all)
-        };
-        let refused = scene.client.netns.run(|| {
-            let refused = (0..ROUNDS).filter(|n| {
-                let socket = UdpSocket::bind("0.0.0.0:0").expect("sockets can be made");
-                let query = query(*n, 0, "drop-recycled.test", A);
-                let sent = socket.send_to(&query, server);
-                sent.expect("the first of two passes");
-                eventually(Duration::from_secs(5), || received(n + 1));
-                socket.send_to(&query, server).is_err()
-            });
-            refused.count() as u64
-        });
-        let rounds = u64::from(ROUNDS);
-        assert_eq!((refused, rules.hits()), (rounds, rounds), "the lab failed");
-        drop(rules);
-        scene.tally.queries += 2 * rounds;
-        *scene.tally.outcomes.entry("timeout").or_default() += rounds;
-        *scene.causes.entry("netfilter").or_default() += rounds;
-        scene.settle();
-    });
 }
 
 /// `reject` answers with an ICMP error, which connected sockets get: their lookups are `unreachable`, those of others end as

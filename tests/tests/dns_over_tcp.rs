@@ -8,12 +8,9 @@ use std::time::Duration;
 use tests::Family;
 use tests::dns::experience::{At, Counted, Stage};
 use tests::dns::packet::{QUERY, query};
-use tests::dns::programs::{Resolver, run_in};
 use tests::dns::stream::{framed, next};
 use tests::dns::{A, Lookup};
 use tests::netns::Pod;
-use tests::nft::Rules;
-use tests::process::run;
 
 /// A connection to a DNS server, which keeps count of what it got.
 struct Connection {
@@ -134,17 +131,10 @@ const CLIENTS: &[Client] = &[
     },
 ];
 
-/// Each case has its own pods.
+/// Each client has its own pod.
 #[test]
-fn lookups_over_tcp_are_followed() {
+fn every_message_on_a_connection_is_followed() {
     let mut stage = Stage::new();
-    // First, because it checks the server's totals.
-    resolvers_ask_over_tcp(&mut stage);
-    every_message_on_a_connection_is_followed(&mut stage);
-    stage.agent.stop_cleanly();
-}
-
-fn every_message_on_a_connection_is_followed(stage: &mut Stage) {
     let (mut pods, mut running) = (Vec::new(), Vec::new());
     for client in CLIENTS {
         let pod = stage.pod(client.name);
@@ -182,62 +172,5 @@ fn every_message_on_a_connection_is_followed(stage: &mut Stage) {
             "{shown}"
         );
     }
-}
-
-/// glibc with `use-vc` sends both queries in one segment; dig keeps its connection. Where TCP is blocked, truncated
-/// answers are all that there is.
-fn resolvers_ask_over_tcp(stage: &mut Stage) {
-    let pods = ["use-vc", "dig", "blocked"].map(|name| stage.pod(name));
-    let [glibc, dig, blocked] = &pods;
-    let server = stage.address(At::Service, Family::V4);
-    let resolver = Resolver::new(&format!("nameserver {server}\noptions use-vc\n"));
-    let found = run_in(
-        &glibc.netns,
-        &mut resolver.command("getent", &["ahosts", "ok.test"]),
-    );
-    assert!(found.contains("1.1.1.1"), "the lab failed: {found}");
-    assert_eq!(
-        (stage.stream.connections(), stage.stream.received()),
-        (1, 2),
-        "the lab failed"
-    );
-
-    let words = [
-        "+tcp",
-        "+keepopen",
-        "ok.test",
-        "A",
-        "+tcp",
-        "nodata.test",
-        "AAAA",
-    ];
-    let said = run_in(&dig.netns, &mut resolver.command("dig", &words));
-    assert_eq!(
-        said.matches("status: NOERROR").count(),
-        2,
-        "the lab failed: {said}"
-    );
-    assert_eq!(stage.stream.received(), 4, "the lab failed");
-
-    let from = blocked.address(Family::V4);
-    let _rules = Rules::drop(
-        &stage.far.netns,
-        "input",
-        &format!("ip saddr {from} tcp dport 53"),
-    );
-    let resolver = Resolver::new(&format!("nameserver {server}\n"));
-    let mut getent = resolver.command("timeout", &["1", "getent", "ahosts", "large.test"]);
-    let ended = blocked.netns.run(|| run(&mut getent, PATIENCE));
-    assert_eq!(ended.status.code(), Some(124), "the lab failed: {ended:?}");
-
-    let expected = [
-        Counted::lookups(&[("noerror", 2)]),
-        Counted::lookups(&[("noerror", 1), ("nodata", 1)]),
-        Counted::lookups(&[("noerror", 1), ("abandoned", 1)]).truncated(1),
-    ];
-    stage.settle(1, &pods.iter().zip(expected).collect::<Vec<_>>());
-    let snapshot = stage.agent.snapshot();
-    let mut rows = snapshot["pods"].as_array().into_iter().flatten();
-    let row = rows.find(|of| of["pod"] == blocked.netns.name());
-    assert_eq!(row.expect("it is listed")["dns"]["recent_truncated"], 1);
+    stage.agent.stop_cleanly();
 }

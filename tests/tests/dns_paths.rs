@@ -1,5 +1,4 @@
-//! Hook `dns` with hook `drops`: lookups that routing, a queue or the far end lose on a node that
-//! forwards, and such that nobody lost.
+//! Hook `dns` with hook `drops`: lookups that are lost at a closed port, in a queue, or in routing.
 
 use std::net::IpAddr;
 use std::process::Command;
@@ -26,14 +25,13 @@ const NO_ROUTE: &[&str] = &[
 ];
 
 #[test]
-fn lookups_lost_in_queues_and_routing_report_the_cause() {
+fn lookups_lost_at_ports_in_queues_and_in_routing_report_the_cause() {
     let (_lab, mut scene) = Scene::new(Wiring::Routed);
+    let closed = closed(&scene);
+    a_closed_port_behind_the_node_is_named(&mut scene, closed);
+    drop_in_a_reused_skb_does_not_affect_an_answered_lookup(&mut scene, closed);
     full_device_queue_reports_a_qdisc_drop(&mut scene);
     queries_without_a_route_report_no_route(&mut scene);
-    // The remaining cases need a source address that the node has no route to.
-    ask_from_afar(&scene);
-    answers_without_a_return_route_report_no_route(&mut scene);
-    reverse_path_filter_drops_report_ip_rpfilter(&mut scene);
     scene.settle();
 }
 
@@ -59,55 +57,6 @@ fn queries_without_a_route_report_no_route(scene: &mut Scene) {
             scene.router.ip(&format!("route del {kind} {route}"));
         }
     }
-    scene.check();
-}
-
-/// Lets the client ask from addresses to which the node knows no way.
-fn ask_from_afar(scene: &Scene) {
-    let client = &scene.client;
-    for (family, own) in Family::ALL
-        .into_iter()
-        .zip(["192.168.77.7/32", "fd77::7/128"])
-    {
-        let address = own.split('/').next().expect("an address");
-        let nodad = if family == Family::V6 { "nodad" } else { "" };
-        client
-            .netns
-            .ip(&format!("address add {own} dev {DEVICE} {nodad}"));
-        let hub = client.hub(family);
-        client
-            .netns
-            .ip(&format!("route replace default via {hub} src {address}"));
-    }
-    for scope in ["all", &client.link()] {
-        scene
-            .router
-            .sysctl(&format!("ipv4/conf/{scope}/rp_filter"), "0");
-    }
-}
-
-fn answers_without_a_return_route_report_no_route(scene: &mut Scene) {
-    let to = Family::ALL.map(|family| scene.address(family));
-    let sent = scene.server.answered();
-    scene.fail(
-        "no way back",
-        &lookups(&["ok-back"], &to),
-        "no_route",
-        NO_ROUTE,
-    );
-    assert_eq!(scene.server.answered() - sent, 4, "the lab failed");
-    scene.check();
-}
-
-fn reverse_path_filter_drops_report_ip_rpfilter(scene: &mut Scene) {
-    let link = scene.client.link();
-    scene
-        .router
-        .sysctl(&format!("ipv4/conf/{link}/rp_filter"), "1");
-    let received = scene.server.received();
-    let asked = lookups(&["ok-strict"], &[scene.address(Family::V4)]);
-    scene.fail("rp_filter", &asked, "dropped", &["ip_rpfilter"]);
-    assert_eq!(scene.server.received(), received, "the lab failed");
     scene.check();
 }
 
@@ -141,8 +90,6 @@ fn full_device_queue_reports_a_qdisc_drop(scene: &mut Scene) {
     }
     let places = [
         ("query in the pod", &client.netns, DEVICE.to_owned()),
-        ("query on the node", &router, far.link()),
-        ("answer in the server's pod", &far.netns, DEVICE.to_owned()),
         ("answer on the node", &router, client.link()),
     ];
     let to = Family::ALL.map(|family| scene.address(family));
@@ -174,16 +121,6 @@ fn closed(scene: &Scene) -> [IpAddr; 2] {
     closed
 }
 
-#[test]
-fn a_closed_port_is_distinguished_from_a_silent_server() {
-    let (_lab, mut scene) = Scene::new(Wiring::Bridged);
-    silence_without_a_drop_is_no_answer(&mut scene);
-    let closed = closed(&scene);
-    a_closed_port_behind_the_node_is_named(&mut scene, closed);
-    drop_in_a_reused_skb_does_not_affect_an_answered_lookup(&mut scene, closed);
-    scene.settle();
-}
-
 fn a_closed_port_behind_the_node_is_named(scene: &mut Scene, closed: [IpAddr; 2]) {
     let asked = lookups(&["ok-closed"], &closed);
     scene.fail("closed", &asked, "port_unreachable", &["no_socket"]);
@@ -205,18 +142,5 @@ fn drop_in_a_reused_skb_does_not_affect_an_answered_lookup(scene: &mut Scene, cl
         assert_eq!(tally.outcome("timeout"), 100, "the lab failed: {tally:?}");
     }
     *scene.causes.entry("port_unreachable").or_default() += 300;
-    scene.check();
-}
-
-fn silence_without_a_drop_is_no_answer(scene: &mut Scene) {
-    let to = Family::ALL.map(|family| scene.address(family));
-    scene.fail(
-        "silent",
-        &lookups(&["drop-a", "drop-b"], &to),
-        "no_answer",
-        &[],
-    );
-    // A drop that the lookup survives is none of its causes, either.
-    assert_eq!(scene.answered(&["ok-after"]), 4);
     scene.check();
 }

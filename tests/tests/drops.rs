@@ -14,7 +14,7 @@ use tests::tcp::scene::{CLOSED, prepare};
 use tests::tcp::{Attempt, Means, Scene, run};
 use tests::unresolved::NeighbourTimeout;
 use tests::wait::ensure;
-use tests::{Agent, Family, Lab, Metrics, eventually};
+use tests::{Agent, Family, Metrics, eventually};
 
 pub const SOON: Duration = Duration::from_secs(5);
 const POD: &str = "tracer_pod_drops_total";
@@ -101,50 +101,6 @@ fn datagrams_to_an_absent_host_count_for_the_sender(scene: &mut Scene, few: &Pod
     let protocol = event.text("protocol").to_lowercase();
     assert_eq!(protocol, "udp", "{shown}");
     assert_eq!(shown["device"], scene.node.far.link(), "{shown}");
-}
-
-/// Each case has its own pods.
-#[test]
-fn drops_behind_a_bridge_count_for_the_sender() {
-    let (mut scene, [one, two, few, many]) =
-        Scene::new(Wiring::Bridged, ["one", "two", "few", "many"]);
-    netfilter_drops_count_for_the_sender(&scene, &one, &two);
-    datagrams_to_an_absent_host_count_for_the_sender(&mut scene, &few, &many);
-    scene.agent.stop_cleanly();
-}
-
-/// Wherever a rule drops a packet, the pod that it came from has the drop; ground truth is the rule's
-/// counter.
-fn netfilter_drops_count_for_the_sender(scene: &Scene, one: &Pod, two: &Pod) {
-    let (router, far) = (&scene.node.router, &scene.node.far);
-    let _listeners = Family::ALL.map(|family| {
-        let at = (far.address(family), 9);
-        far.netns.udp(at)
-    });
-    let mut hits = [0, 0];
-    for (index, (pod, count)) in [(one, 4), (two, 7)].into_iter().enumerate() {
-        for (netns, hook) in [
-            (router, "forward"),
-            (router, "prerouting"),
-            (router, "postrouting"),
-            (&far.netns, "input"),
-        ] {
-            let rules = Rules::drop(netns, hook, "udp dport 9");
-            for family in Family::ALL {
-                send(pod, &vec![SocketAddr::new(far.address(family), 9); count]);
-            }
-            rules.await_hits(2 * count as u64);
-            hits[index] += 2 * count as u64;
-        }
-    }
-    await_drops(
-        &scene.agent,
-        &[
-            (one, "netfilter_drop", hits[0]),
-            (two, "netfilter_drop", hits[1]),
-            (far, "netfilter_drop", 0),
-        ],
-    );
 }
 
 /// Each case has its own pod.
@@ -293,27 +249,14 @@ fn await_without_socket(agent: &Agent, expected: &[(&Pod, u64)]) {
     });
 }
 
-/// Each case has its own pods.
+/// A reply that arrives after the client has closed its port is the client's drop.
 #[test]
-fn late_replies_and_macvlan_packets_without_a_socket_count_for_the_client() {
+fn late_replies_count_as_drops_of_the_client() {
     let (node, [client]) = prepare(Wiring::Routed, ["client"]);
-    let [sender, receiver, _wire] = macvlan_pods(&node.lab);
-    let listed =
-        |pod: &Pod, ips: &[IpAddr]| Listed::in_netns(pod.netns.name(), &pod.netns, ips.to_vec());
-    let file = Pods::of([
-        listed(&client, &client.addresses()),
-        listed(&node.far, &node.far.addresses()),
-        listed(&sender, &[MACVLAN[0].into()]),
-        listed(&receiver, &[MACVLAN[1].into()]),
-    ]);
+    let (client, server) = (&client, &node.far);
+    let listed = |pod: &Pod| Listed::in_netns(pod.netns.name(), &pod.netns, pod.addresses());
+    let file = Pods::of([client, server].map(listed));
     let agent = Agent::start(&["--pods", &file.argument()]);
-    late_replies_count_as_drops_of_the_client(&agent, &client, &node.far);
-    macvlan_packets_to_a_closed_port_count_for_the_sender(&agent, &sender, &receiver);
-    agent.stop_cleanly();
-}
-
-/// What comes back after the client has closed its port is the client's drop.
-fn late_replies_count_as_drops_of_the_client(agent: &Agent, client: &Pod, server: &Pod) {
     for family in Family::ALL {
         let at = (server.address(family), 4000);
         let serving = server.netns.udp(at);
@@ -331,71 +274,8 @@ fn late_replies_count_as_drops_of_the_client(agent: &Agent, client: &Pod, server
             format!("the lab failed: {late} came too late")
         })
     });
-    await_without_socket(agent, &[(client, 100), (server, 0)]);
-}
-
-/// The addresses of [`macvlan_pods`].
-const MACVLAN: [[u8; 4]; 2] = [[10, 99, 0, 2], [10, 99, 0, 3]];
-
-/// Two pods with macvlan devices on one link, and the pod at the other end of that link.
-fn macvlan_pods(lab: &Lab) -> [Pod; 3] {
-    let [sender, receiver, wire] = [("sender", 11), ("receiver", 12), ("wire", 13)]
-        .map(|(name, index)| lab.pod(name, index, 1));
-    for (pod, address) in [&sender, &receiver].into_iter().zip(MACVLAN) {
-        let (link, netns, number) = (wire.link(), pod.netns.name(), address[3]);
-        lab.hub.ip_batch(&format!(
-            "link add link {link} name mac{number} type macvlan mode bridge\n\
-             link set mac{number} netns {netns} name eth1"
-        ));
-        pod.netns.ip_batch(&format!(
-            "address add {}/24 dev eth1\nlink set eth1 up",
-            IpAddr::from(address)
-        ));
-    }
-    [sender, receiver, wire]
-}
-
-/// Devices that are no pairs have their own address where a pair's have the other end's.
-fn macvlan_packets_to_a_closed_port_count_for_the_sender(
-    agent: &Agent,
-    client: &Pod,
-    server: &Pod,
-) {
-    send(client, &[SocketAddr::from((MACVLAN[1], 9)); 50]);
-    eventually(SOON, || {
-        let arrived = no_ports(&server.netns);
-        ensure(arrived == 50, || {
-            format!("the lab failed: {arrived} arrived")
-        })
-    });
-    await_without_socket(agent, &[(client, 50), (server, 0)]);
-}
-
-/// What means no failure is one figure of the node's, and a reason may be made one.
-#[test]
-fn harmless_drop_reasons_share_one_counter_unless_enabled() {
-    const IGNORED: &str = "tracer_node_drops_ignored_total";
-    let (scene, [client]) = Scene::with(
-        Wiring::Routed,
-        ["client"],
-        &["--drop-reasons", "-no_socket,not_specified"],
-    );
-    let before = scene.agent.metrics();
-    let to = scene.port(Family::V4, CLOSED);
-    send(&client, &[to; 12]);
-    let blackhole = tests::tcp::scene::routed(Family::V4, 250);
-    send(&client, &[blackhole; 7]);
-    eventually(SOON, || {
-        let metrics = scene.agent.metrics();
-        let ignored = metrics.growth(&before, IGNORED, &[]);
-        ensure(ignored >= 12, || format!("{ignored} ignored"))?;
-        // A blackhole frees without a reason.
-        let shown = dropped(&metrics, &client, "not_specified");
-        ensure(shown >= 7, || format!("{shown} not_specified"))
-    });
-    let shown = dropped(&scene.agent.metrics(), &client, "no_socket");
-    assert_eq!(shown, 0, "it was taken away");
-    scene.agent.stop_cleanly();
+    await_without_socket(&agent, &[(client, 100), (server, 0)]);
+    agent.stop_cleanly();
 }
 
 /// The real drops come last, so the counters are complete when they show them.

@@ -115,39 +115,44 @@ fn datagrams_lost_in_full_sockets_are_counted_for_each_port() {
     scene.agent.stop_cleanly();
 }
 
-/// Since 6.18 the kernel drops them without its tracepoint for lost datagrams.
-#[test]
-fn datagrams_that_find_no_udp_memory_are_counted_for_their_socket() {
-    const SIZE: usize = 9000;
-    // The kernel adds up what a CPU has taken from 1 MiB on.
-    const SENT: u64 = 400;
-    let mut lab = Lab::new();
-    let pod = lab.pod("pod", 1, 1);
-    let agent = Agent::start(&[]);
-    let at = (pod.address(Family::V4), 6000);
-    let socket = pod.netns.udp(at);
-    set_socket_recv_buffer_size_force(&socket, 32 << 20).expect("root may have any buffer");
-    let limit = ("/proc/sys/net/ipv4/udp_mem".to_owned(), "1 1 1".to_owned());
-    let limited = Settings::set(lab.lock(), &[limit]);
-    pod.netns.run(|| {
-        let sender = UdpSocket::bind((pod.address(Family::V4), 0)).expect("a port is free");
-        for _ in 0..SENT {
-            sender.send_to(&[0; SIZE], at).expect("it can be sent");
-        }
-    });
-    drop(limited);
-    socket.set_nonblocking(true).expect("it is a socket");
-    let read = (0..).take_while(|_| socket.recv(&mut [0; SIZE]).is_ok());
-    let lost = SENT - read.count() as u64;
-    assert!(lost > 50, "the lab failed: {lost} lost");
-    eventually(SOON, || {
-        let metrics = agent.metrics();
-        let port = [&pod.labels()[..], &[("port", "6000")]].concat();
-        let shown = metrics.count(RECEIVE, &port);
-        let by_reason = dropped(&metrics, &pod, "proto_mem");
-        ensure((shown, by_reason) == (lost, lost), || {
-            format!("{shown} of the port, {by_reason} by reason, not {lost}")
-        })
-    });
-    agent.stop_cleanly();
+/// Changes the kernel's limit on UDP memory.
+mod alone {
+    use super::*;
+
+    /// Since 6.18 the kernel drops them without its tracepoint for lost datagrams.
+    #[test]
+    fn datagrams_that_find_no_udp_memory_are_counted_for_their_socket() {
+        const SIZE: usize = 9000;
+        // The kernel adds up what a CPU has taken from 1 MiB on.
+        const SENT: u64 = 400;
+        let mut lab = Lab::new();
+        let pod = lab.pod("pod", 1, 1);
+        let agent = Agent::start(&[]);
+        let at = (pod.address(Family::V4), 6000);
+        let socket = pod.netns.udp(at);
+        set_socket_recv_buffer_size_force(&socket, 32 << 20).expect("root may have any buffer");
+        let limit = ("/proc/sys/net/ipv4/udp_mem".to_owned(), "1 1 1".to_owned());
+        let limited = Settings::set(lab.lock(), &[limit]);
+        pod.netns.run(|| {
+            let sender = UdpSocket::bind((pod.address(Family::V4), 0)).expect("a port is free");
+            for _ in 0..SENT {
+                sender.send_to(&[0; SIZE], at).expect("it can be sent");
+            }
+        });
+        drop(limited);
+        socket.set_nonblocking(true).expect("it is a socket");
+        let read = (0..).take_while(|_| socket.recv(&mut [0; SIZE]).is_ok());
+        let lost = SENT - read.count() as u64;
+        assert!(lost > 50, "the lab failed: {lost} lost");
+        eventually(SOON, || {
+            let metrics = agent.metrics();
+            let port = [&pod.labels()[..], &[("port", "6000")]].concat();
+            let shown = metrics.count(RECEIVE, &port);
+            let by_reason = dropped(&metrics, &pod, "proto_mem");
+            ensure((shown, by_reason) == (lost, lost), || {
+                format!("{shown} of the port, {by_reason} by reason, not {lost}")
+            })
+        });
+        agent.stop_cleanly();
+    }
 }

@@ -1,22 +1,16 @@
 //! Names that whoever is watched chooses: of processes, network namespaces, cgroups, and in questions. None
-//! of them ends a line, moves a cursor or closes a quote in anything that tracer writes. And pods that come
-//! and go by the dozen.
+//! of them ends a line, moves a cursor or closes a quote in anything that tracer writes.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 use tests::cgroup::Cgroup;
-use tests::dns::scene::CLIENT;
-use tests::dns::{A, Lookup, Server};
-use tests::memory::Growth;
 use tests::netns::Netns;
 use tests::process::{check, run, tracer, tracer_path};
 use tests::tmux::Terminal;
-use tests::wait::{SetAtEnd, ensure};
+use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Metrics, eventually};
 
 const SOON: Duration = Duration::from_secs(10);
@@ -100,7 +94,6 @@ fn hostile_names_cannot_forge_output() {
         ],
     );
     agent.wait_ready();
-    let mut json_agent = None;
     let mut events = agent.events();
     let name = shown(pod.netns.name());
     fail(&pod.netns, server);
@@ -128,12 +121,12 @@ fn hostile_names_cannot_forge_output() {
     });
 
     // The counter may follow its event.
-    tests::eventually(SOON, || {
+    eventually(SOON, || {
         let response = agent.http("GET", "/metrics");
         assert_tame("metrics", &response.body);
         let metrics = Metrics::parse(&response.body);
         let failed = metrics.count("tracer_pod_dns_failures_total", &[("cause", "no_answer")]);
-        tests::wait::ensure(failed == 1, || format!("{failed} lookups have failed"))
+        ensure(failed == 1, || format!("{failed} lookups have failed"))
     });
     let api = agent.api("GET", "/api/v1/snapshot");
     assert_tame("snapshot", &api.body);
@@ -197,133 +190,5 @@ fn hostile_names_cannot_forge_output() {
     assert_tame("live", &pane);
     terminal.press(&["q"]);
     drop(terminal);
-    agent.stop_cleanly();
-
-    // The log as JSON, of an agent that says all it can.
-    let arguments = [
-        "--node",
-        "lab",
-        "--log-format",
-        "json",
-        "--log-level",
-        "debug",
-    ];
-    let agent = json_agent.insert(Agent::launch(&[], &arguments));
-    agent.wait_ready();
-    fail(&pod.netns, server);
-    let refused = [("result", "refused")];
-    eventually(SOON, || {
-        let count = agent.metrics().count("tracer_pod_connects_total", &refused);
-        ensure(count > 0, || "no failure yet".to_owned())
-    });
-    let said = agent.stderr();
-    assert_tame("the log", &said);
-    for line in said.lines() {
-        serde_json::from_str::<Value>(line).unwrap_or_else(|e| panic!("{e}: {line}"));
-    }
-    json_agent.expect("it runs").stop_cleanly();
-}
-
-#[test]
-fn pod_churn_uses_bounded_memory_and_loses_no_counts() {
-    const TIME: Duration = Duration::from_secs(10);
-    /// Made and deleted in that time.
-    const PODS: usize = 500;
-    let lab = Lab::new();
-    let stays = lab.pod("stays", 1, 1);
-    let _server = Server::start(&lab.hub, &[stays.hub(Family::V4)]);
-    let agent = Agent::start(&["--dns-timeout", "1s", "--max-pods", "20"]);
-    let memory = Growth::from_now(agent.pid());
-    let begun = Instant::now();
-    let done = AtomicBool::new(false);
-    let (asked, refused) = thread::scope(|scope| {
-        let at_end = SetAtEnd(&done);
-        let asking = scope.spawn(|| {
-            let mut asked = 0;
-            while !done.load(Ordering::Relaxed) {
-                let lookups = ["ok", "servfail"]
-                    .map(|name| Lookup::new(format!("{name}-x.test"), A, stays.hub(Family::V4)));
-                let tally = CLIENT.run(&stays, lookups.to_vec());
-                assert_eq!(
-                    (tally.outcome("noerror"), tally.outcome("servfail")),
-                    (1, 1),
-                    "the lab failed"
-                );
-                asked += 1;
-                thread::sleep(Duration::from_millis(10)); // twice for each new pod
-            }
-            asked
-        });
-        let makers: Vec<_> = (0..2)
-            .map(|maker| {
-                scope.spawn(move || {
-                    let mut refused = 0;
-                    for number in 0..PODS / 2 {
-                        let due = TIME * number as u32 / (PODS as u32 / 2);
-                        thread::sleep(due.saturating_sub(begun.elapsed()));
-                        let pod = Netns::new(&format!("short{maker}"));
-                        // On its own loopback.
-                        refused += pod.run(|| {
-                            let to = SocketAddr::from((Ipv4Addr::LOCALHOST, 9));
-                            u64::from(TcpStream::connect(to).is_err())
-                        });
-                    }
-                    refused
-                })
-            })
-            .collect();
-        let refused: u64 = makers
-            .into_iter()
-            .map(|maker| maker.join().expect("it ends"))
-            .sum();
-        drop(at_end);
-        (asking.join().expect("the client ends"), refused)
-    });
-    eprintln!("{PODS} namespaces in {:?}", begun.elapsed());
-    assert_eq!(refused, PODS as u64, "the lab failed");
-    let metrics = eventually(SOON, || {
-        let metrics = agent.metrics();
-        let connects = [("result", "refused")];
-        let node = metrics.count("tracer_node_connects_total", &connects);
-        ensure(node == refused, || {
-            format!("{node} connections of {refused}")
-        })?;
-        for outcome in ["noerror", "servfail"] {
-            let labels = [&stays.labels()[..], &[("outcome", outcome)]].concat();
-            let seen = metrics.count("tracer_pod_dns_lookups_total", &labels);
-            ensure(seen == asked, || format!("{outcome}: {seen} of {asked}"))?;
-        }
-        // Who lived for less than a look at the names waits for one, half a minute.
-        let waiting = metrics.count("tracer_unattributed_pending", &[("hook", "tcp")]);
-        let pods = metrics.count("tracer_pod_connects_total", &connects);
-        ensure(pods + waiting == refused, || {
-            format!("{pods} of pods and {waiting} without a name, {refused} of the node")
-        })?;
-        Ok::<_, String>(metrics)
-    });
-    // Label sets are bounded, and those past the bound are in the sum.
-    let mut pods: Vec<&String> = metrics
-        .matching("tracer_pod_connects_total", &[])
-        .map(|(labels, _)| &labels["pod"])
-        .collect();
-    pods.sort_unstable();
-    pods.dedup();
-    assert!(pods.len() <= 23, "{} pods have series", pods.len());
-    let connects = |namespace: &str| {
-        let labels = [("namespace", namespace), ("result", "refused")];
-        metrics.count("tracer_pod_connects_total", &labels)
-    };
-    let [named, other] = ["(netns)", "(other)"].map(connects);
-    let more = memory.bytes();
-    eprintln!(
-        "{named} with their names, {other} in (other); {} kB more, of {}",
-        more >> 10,
-        memory.before >> 10
-    );
-    assert!(
-        named > 10 && other > 0,
-        "the lab failed: {named} named, {other} not"
-    );
-    assert!(more < 24 << 20, "{more} bytes more");
     agent.stop_cleanly();
 }

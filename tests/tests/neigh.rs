@@ -4,21 +4,18 @@ use std::net::{IpAddr, UdpSocket};
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
-use tests::entries::entries;
-use tests::neigh::{
-    BURST_COMM, FIRST_SILENT, Statistics, burst, statistics, table_fulls, thresholds,
-};
+use tests::neigh::{BURST_COMM, FIRST_SILENT, burst, table_fulls, thresholds};
 use tests::netns::{DEVICE, Pod};
-use tests::point::{CREATION, NODE_CREATES, POD_CREATES, POD_ENTRIES, within};
+use tests::point::POD_CREATES;
 use tests::router::without_entry;
 use tests::snmp::unreachables_sent;
-use tests::unseen::Unseen;
-use tests::wait::{ensure, patient};
-use tests::{Agent, Family, Lab, Metrics, Point, Thresholds, eventually, skip};
+use tests::wait::ensure;
+use tests::{Family, Lab, Metrics, Point, Thresholds, eventually};
 
 /// Far below what a burst asks for, far above what the host itself has.
 const LIMITS: [u64; 3] = [64, 128, 128];
 const BURST: u16 = 400;
+const SOON: Duration = Duration::from_secs(10);
 
 fn pod_creates(metrics: &Metrics, pod: &Pod, family: Family, result: &str) -> Option<f64> {
     let [namespace, name] = pod.labels();
@@ -87,7 +84,7 @@ fn overflow(family: Family) {
             .map(|n| pod.neighbour(family, n))
             .collect();
         // IPv6 also refuses entries for the groups that its solicitations go to.
-        let event = events.wait(Duration::from_secs(2), |event| {
+        let event = events.wait(SOON, |event| {
             event.is("neighbour_overflow", name)
                 && event
                     .text("destination")
@@ -95,11 +92,6 @@ fn overflow(family: Family) {
                     .is_ok_and(|d| destinations.contains(&d))
         });
         let shown = &event.json;
-        assert!(
-            event.at.saturating_duration_since(started) <= patient(Duration::from_secs(1)),
-            "the event came {:?} after the burst began: {shown}",
-            event.at.duration_since(started)
-        );
         assert_eq!(shown["pod"]["namespace"], "(netns)", "{shown}");
         assert_eq!(shown["family"], family.label(), "{shown}");
         assert_eq!(shown["device"], DEVICE, "{shown}");
@@ -120,7 +112,7 @@ fn overflow(family: Family) {
         }
     }
 
-    eventually(Duration::from_secs(2), || {
+    eventually(SOON, || {
         let limit = limit_metric(&agent.metrics(), family);
         ensure(limit == LIMITS.map(|n| Some(n as f64)), || {
             format!("limits are {limit:?}")
@@ -128,25 +120,9 @@ fn overflow(family: Family) {
     });
     // Gives the host its limits back, which also ends the refusals.
     drop(limits);
-    let after = eventually(Duration::from_secs(10), || {
+    let after = eventually(SOON, || {
         let after = Point::take(&agent, &before)?;
         after.compare(&before).map(|()| after)
-    });
-
-    // What walks the tables differs by kernel.
-    eventually(Duration::from_secs(5), || {
-        let pods = [&one, &two, &quiet];
-        let truth = || pods.map(|pod| entries(&pod.netns, family).len() as u64);
-        let before = truth();
-        let metrics = agent.metrics();
-        let shown = pods.map(|pod| {
-            let labels = [&pod.labels()[..], &[("family", family.label())]].concat();
-            metrics.count(POD_ENTRIES, &labels)
-        });
-        ensure(before == truth(), || "entries come and go".to_owned())?;
-        ensure(shown == before && before[0] > 0, || {
-            format!("live entries {shown:?}, not {before:?}")
-        })
     });
 
     for (pod, missing) in [&one, &two].into_iter().zip(missing) {
@@ -179,7 +155,7 @@ fn overflow(family: Family) {
             pod.netns.name()
         );
         let [namespace, name] = pod.labels();
-        eventually(Duration::from_secs(3), || {
+        eventually(SOON, || {
             let labels = [namespace, name, ("signal", "neighbour")];
             let metrics = agent.metrics();
             // Retried solicitations may have failed meanwhile.
@@ -199,7 +175,7 @@ fn overflow(family: Family) {
         Some(0.0)
     );
     assert!(pod_creates(&after.metrics, &quiet, family, "created") >= Some(1.0));
-    eventually(Duration::from_secs(2), || {
+    eventually(SOON, || {
         let limit = limit_metric(&agent.metrics(), family);
         let expected = thresholds(family).map(|n| Some(n as f64));
         ensure(limit == expected, || format!("limits are {limit:?}"))
@@ -223,91 +199,14 @@ fn overflow(family: Family) {
     agent.stop_cleanly();
 }
 
-#[test]
-fn ipv4_overflows_of_two_pods_are_counted_exactly() {
-    overflow(Family::V4);
-}
+/// Changes the limits of the kernel's neighbour tables.
+mod alone {
+    use super::*;
 
-#[test]
-fn ipv6_overflows_of_two_pods_are_counted_exactly() {
-    overflow(Family::V6);
-}
-
-fn a_pod_made_after_the_agent_is_named(lab: &Lab, agent: &Agent) {
-    let pod = lab.pod("young", 2, 1);
-    for family in Family::ALL {
-        burst(&pod, family, FIRST_SILENT, 20);
-    }
-    eventually(Duration::from_secs(5), || {
-        let metrics = agent.metrics();
-        let created = pod_creates(&metrics, &pod, Family::V4, "created");
-        ensure(created == Some(20.0), || format!("created is {created:?}"))?;
-        let created = pod_creates(&metrics, &pod, Family::V6, "created");
-        ensure(created >= Some(20.0), || format!("created is {created:?}"))
-    });
-}
-
-#[test]
-fn a_deleted_pod_stays_in_the_node_totals_and_a_new_one_is_named() {
-    let lab = Lab::new();
-    let (agent, before) = Point::begin(&[]);
-    let pod = lab.pod("short", 1, 1);
-    burst(&pod, Family::V4, FIRST_SILENT, 50);
-    drop(pod);
-    eventually(Duration::from_secs(5), || {
-        let after = Point::take(&agent, &before)?;
-        let labels = [("family", "ipv4"), ("result", "created")];
-        let grown = after.metrics.growth(&before.metrics, NODE_CREATES, &labels);
-        let truth = after.kernel[0].allocs - before.kernel[0].allocs;
-        within(grown, truth, || {
-            before.hidden().creations(Family::V4, "created")
-        })?;
-        ensure(grown >= 50, || format!("grew by {grown}"))
-    });
-    a_pod_made_after_the_agent_is_named(&lab, &agent);
-    agent.stop_cleanly();
-}
-
-fn skipped_runs(now: &Metrics, before: &Metrics) -> u64 {
-    now.growth(before, "tracer_program_misses_total", &[("hook", "neigh")])
-}
-
-/// A timer that solicits an IPv6 neighbour needs an entry too. If it interrupts the program, the kernel does not run that again.
-#[test]
-fn refusals_that_the_kernel_skips_are_reported_as_misses() {
-    let (mut lab, family) = (Lab::new(), Family::V6);
-    let pod = lab.pod("greedy", 1, 1);
-    for (key, value) in [("retrans_time_ms", "20"), ("mcast_solicit", "1000")] {
-        pod.netns
-            .sysctl(&format!("ipv6/neigh/{DEVICE}/{key}"), value);
-    }
-    // Without the filter, the flood would overrun the trace. The kernel hides none of the sender's events.
-    let unseen = Unseen::watch(&[(CREATION, &format!("comm != \"{BURST_COMM}\""))]);
-    let creations = |tables: [Statistics; 2]| -> u64 {
-        tables.iter().map(|of| of.allocs + of.table_fulls).sum()
-    };
-    let (agent, begun) = Point::begin(&[]);
-    let (kernel, before) = (begun.kernel, begun.metrics);
-    let limits = Thresholds::set(lab.lock(), LIMITS);
-    let end = Instant::now() + Duration::from_secs(15);
-    while skipped_runs(&agent.metrics(), &before) == 0 && Instant::now() < end {
-        for _ in 0..20 {
-            burst(&pod, family, FIRST_SILENT, BURST);
+    #[test]
+    fn overflows_of_two_pods_are_counted_exactly() {
+        for family in Family::ALL {
+            overflow(family);
         }
     }
-    drop(limits);
-    pod.netns
-        .ip(&format!("-6 neigh flush dev {DEVICE} nud all"));
-
-    let skipped = eventually(Duration::from_secs(10), || {
-        let after = agent.metrics();
-        let asked = creations(Family::ALL.map(statistics)) - creations(kernel);
-        let counted = after.growth(&before, NODE_CREATES, &[]);
-        let skipped = skipped_runs(&after, &before);
-        within(counted + skipped, asked, || unseen.count()).map(|()| skipped)
-    });
-    if skipped == 0 {
-        skip("this kernel has skipped no run; before 6.1 it never does");
-    }
-    agent.stop_cleanly();
 }

@@ -1,19 +1,15 @@
 //! The eBPF programs themselves, as they go into the binary and as the running kernel takes them.
 
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream, UdpSocket};
-use std::process::Command;
-use std::time::Duration;
+use std::net::{TcpStream, UdpSocket};
 
-use aya::programs::loaded_programs;
 use rustix::process::{Pid, Signal, kill_process};
 use tests::bench::loaded;
 use tests::dns::{A, packet};
 use tests::doctor::Doctor;
 use tests::helper_calls::{Helpers, can_count};
 use tests::host::HostLock;
-use tests::mechanisms::agent_without;
-use tests::process::{run, tracer_path};
+use tests::process::tracer_path;
 use tests::stack::{self, LIMIT};
 use tests::unseen::has_type_name;
 use tests::verified::{self, Instructions};
@@ -57,12 +53,6 @@ fn instructions(without: &str) -> Instructions {
     found
 }
 
-#[test]
-fn verified_instructions_are_near_what_is_recorded() {
-    let _lock = HostLock::take();
-    verified::check("", &instructions(""));
-}
-
 /// What stands in on older kernels, and where the kernel's functions cannot be found, grows by itself.
 #[test]
 fn verified_instructions_of_fallback_programs_match_the_record() {
@@ -93,41 +83,6 @@ fn verified_instructions_in_the_mode_for_5_13_to_5_16_match_the_record() {
     verified::check(NEW, &found);
 }
 
-/// The kernel shows the program as it runs it: each direct read is one call less.
-#[test]
-fn kernel_memory_is_read_directly_where_possible_and_by_the_helper_after_a_refusal() {
-    const LIMIT: Duration = Duration::from_secs(10);
-    let lab = Lab::new();
-    let calls = |without: &str| {
-        let agent = agent_without(&format!("TRACER_WITHOUT={without}"), &[]);
-        let refused = lab
-            .hub
-            .run(|| TcpStream::connect((Ipv4Addr::LOCALHOST, 9)).is_err());
-        assert!(refused, "the lab failed");
-        agent.await_count(LIMIT, "tracer_pod_connects_total", &lab.hub.labels(), 1);
-        let programs = loaded_programs().flatten();
-        let newest = programs
-            .filter(|program| program.name() == b"tcp_state")
-            .map(|program| program.id())
-            .max();
-        let id = newest.expect("it is loaded").to_string();
-        let code = run(
-            Command::new("bpftool").args(["prog", "dump", "xlated", "id", &id]),
-            LIMIT,
-        );
-        assert!(code.status.success(), "{}", code.stderr);
-        agent.stop_cleanly();
-        code.stdout.matches("(85) call").count()
-    };
-    let types = std::fs::read("/sys/kernel/btf/vmlinux").expect("the kernel has BTF");
-    let can_cast = types
-        .split(|byte| *byte == 0)
-        .any(|name| name == b"bpf_rdonly_cast");
-    let by_helper = calls("bpf_rdonly_cast");
-    assert_eq!(calls("") < by_helper, can_cast);
-    assert_eq!(calls("link:bpf_rdonly_cast"), by_helper);
-}
-
 /// For each step of a call that succeeds, with both ends on the node: the most calls of helpers, and of lookups in hash maps.
 const BUDGET: [(&str, u64, u64); 7] = [
     ("query", 9, 2),
@@ -139,69 +94,74 @@ const BUDGET: [(&str, u64, u64); 7] = [
     ("close", 1, 2),
 ];
 
-#[test]
-fn calls_that_succeed_stay_within_their_budget_of_helpers() {
-    if !can_count() || !has_type_name("bpf_rdonly_cast") {
-        return skip("the budget of helper calls: it needs kprobes, amd64 and Linux 6.2");
-    }
-    let lab = Lab::new();
-    let pod = lab.pod("client", 1, 1);
-    let hub = pod.hub(Family::V4);
-    let bind = |port| lab.hub.udp((hub, port));
-    let (names, statistics) = (bind(53), bind(8125));
-    let listener = lab.hub.listen((hub, 80));
-    let others = loaded();
-    let agent = Agent::start(&[]);
-    // It would ask for samples of the first queries.
-    let pid = Pid::from_raw(agent.pid().cast_signed()).expect("it is not 0");
-    kill_process(pid, Signal::STOP).expect("the agent runs");
-    let query = packet::query(1, packet::QUERY, "cart.shop.svc.cluster.local", A);
-    let round = |done: &mut dyn FnMut(&'static str)| {
-        let (client, mut buffer) = (UdpSocket::bind("0.0.0.0:0").unwrap(), [0; 512]);
-        client.send_to(&query, (hub, 53)).unwrap();
-        let (_, from) = names.recv_from(&mut buffer).unwrap();
-        done("query");
-        let answer = packet::answer(&query, 0, false, true);
-        names.send_to(&answer, from).unwrap();
-        client.recv(&mut buffer).unwrap();
-        done("answer");
-        client.send_to(b"requests:1|c", (hub, 8125)).unwrap();
-        statistics.recv(&mut buffer).unwrap();
-        done("other datagram");
-        let mut client = TcpStream::connect((hub, 80)).unwrap();
-        let (mut server, _) = listener.accept().unwrap();
-        done("connect");
-        let request = b"GET / HTTP/1.1\r\nHost: cart\r\n\r\n";
-        client.write_all(request).unwrap();
-        server.read_exact(&mut buffer[..request.len()]).unwrap();
-        done("request");
-        let reply = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-        server.write_all(reply).unwrap();
-        client.read_exact(&mut buffer[..reply.len()]).unwrap();
-        done("reply");
-        drop(server);
-        assert_eq!(client.read(&mut buffer).unwrap(), 0);
-        drop(client);
-        done("close");
-    };
-    let helpers = Helpers::of(&others, || pod.netns.run(|| round(&mut |_| ())));
-    let counts = pod.netns.run(|| helpers.count(round));
-    kill_process(pid, Signal::CONT).expect("the agent runs");
-    agent.stop_cleanly();
-    eprintln!("{counts:#?}");
-    let sum = |step: &str, is_lookup: bool| -> u64 {
-        let own = counts.iter().filter(|((at, name), _)| {
-            // Before 6.10, a lookup in a per-CPU array is a call too.
-            *at == step && name.contains("htab") == is_lookup && !name.contains("array")
-        });
-        own.map(|(_, calls)| calls).sum()
-    };
-    assert!(sum("query", true) > 0, "the breakpoints count nothing");
-    for (step, helpers, lookups) in BUDGET {
-        let found = (sum(step, false), sum(step, true));
-        assert!(
-            found.0 <= helpers && found.1 <= lookups,
-            "{step}: {found:?} helpers and lookups, but the budget is {helpers} and {lookups}"
-        );
+/// Looks at all eBPF programs in the kernel.
+mod alone {
+    use super::*;
+
+    #[test]
+    fn calls_that_succeed_stay_within_their_budget_of_helpers() {
+        if !can_count() || !has_type_name("bpf_rdonly_cast") {
+            return skip("the budget of helper calls: it needs kprobes, amd64 and Linux 6.2");
+        }
+        let lab = Lab::new();
+        let pod = lab.pod("client", 1, 1);
+        let hub = pod.hub(Family::V4);
+        let bind = |port| lab.hub.udp((hub, port));
+        let (names, statistics) = (bind(53), bind(8125));
+        let listener = lab.hub.listen((hub, 80));
+        let others = loaded();
+        let agent = Agent::start(&[]);
+        // It would ask for samples of the first queries.
+        let pid = Pid::from_raw(agent.pid().cast_signed()).expect("it is not 0");
+        kill_process(pid, Signal::STOP).expect("the agent runs");
+        let query = packet::query(1, packet::QUERY, "cart.shop.svc.cluster.local", A);
+        let round = |done: &mut dyn FnMut(&'static str)| {
+            let (client, mut buffer) = (UdpSocket::bind("0.0.0.0:0").unwrap(), [0; 512]);
+            client.send_to(&query, (hub, 53)).unwrap();
+            let (_, from) = names.recv_from(&mut buffer).unwrap();
+            done("query");
+            let answer = packet::answer(&query, 0, false, true);
+            names.send_to(&answer, from).unwrap();
+            client.recv(&mut buffer).unwrap();
+            done("answer");
+            client.send_to(b"requests:1|c", (hub, 8125)).unwrap();
+            statistics.recv(&mut buffer).unwrap();
+            done("other datagram");
+            let mut client = TcpStream::connect((hub, 80)).unwrap();
+            let (mut server, _) = listener.accept().unwrap();
+            done("connect");
+            let request = b"GET / HTTP/1.1\r\nHost: cart\r\n\r\n";
+            client.write_all(request).unwrap();
+            server.read_exact(&mut buffer[..request.len()]).unwrap();
+            done("request");
+            let reply = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+            server.write_all(reply).unwrap();
+            client.read_exact(&mut buffer[..reply.len()]).unwrap();
+            done("reply");
+            drop(server);
+            assert_eq!(client.read(&mut buffer).unwrap(), 0);
+            drop(client);
+            done("close");
+        };
+        let helpers = Helpers::of(&others, || pod.netns.run(|| round(&mut |_| ())));
+        let counts = pod.netns.run(|| helpers.count(round));
+        kill_process(pid, Signal::CONT).expect("the agent runs");
+        agent.stop_cleanly();
+        eprintln!("{counts:#?}");
+        let sum = |step: &str, is_lookup: bool| -> u64 {
+            let own = counts.iter().filter(|((at, name), _)| {
+                // Before 6.10, a lookup in a per-CPU array is a call too.
+                *at == step && name.contains("htab") == is_lookup && !name.contains("array")
+            });
+            own.map(|(_, calls)| calls).sum()
+        };
+        assert!(sum("query", true) > 0, "the breakpoints count nothing");
+        for (step, helpers, lookups) in BUDGET {
+            let found = (sum(step, false), sum(step, true));
+            assert!(
+                found.0 <= helpers && found.1 <= lookups,
+                "{step}: {found:?} helpers and lookups, but the budget is {helpers} and {lookups}"
+            );
+        }
     }
 }

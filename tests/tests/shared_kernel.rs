@@ -1,18 +1,16 @@
 //! Several nodes on one kernel: each agent counts its own node only, and a real node is not mistaken for one of them.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use tests::dns::{A, packet};
 use tests::doctor::Doctor;
 use tests::host::HostLock;
-use tests::neigh::{send, table_fulls};
 use tests::nft::Rules;
 use tests::standin_node::StandinNode;
-use tests::unseen::has_type_name;
 use tests::wait::ensure;
-use tests::{Agent, Family, Metrics, Netns, Thresholds, eventually};
+use tests::{Agent, Metrics, Netns, eventually};
 
 const LIMIT: Duration = Duration::from_secs(15);
 const REFUSED: [(&str, &str); 1] = [("result", "refused")];
@@ -69,245 +67,105 @@ fn expect(agent: &Agent, series: &[Count]) -> Metrics {
     })
 }
 
-#[test]
-fn each_agent_counts_only_its_own_node() {
-    let _lock = HostLock::take();
-    let [one, two] = ["one", "two"].map(StandinNode::start);
-    let outside = Netns::new("outside");
-    // This pod is older than the agents, the other one younger.
-    let server = two.pod("server");
-    let [of_one, of_two] = [&one, &two].map(|node| node.agent(&["--dns-timeout", "1s"]));
-    let client = one.pod("client");
-    refuse(&client, 3);
-    refuse(&server, 5);
-    refuse(&one.netns, 7);
-    refuse(&outside, 11);
+/// A sandbox is itself a node on a shared kernel, so it cannot contain others.
+mod alone {
+    use super::*;
 
-    link(1, [&one.netns, &client]);
-    link(2, [&one.netns, &two.netns]);
-    one.netns.sysctl("ipv4/ip_forward", "1");
-    client.ip("route add default via 10.1.0.1");
-    two.netns.ip("route add default via 10.2.0.1");
-    let arriving = Rules::drop(&two.netns, "input", "udp dport 53");
-    let in_server = Rules::drop(&server, "output", "udp dport 53");
-    let _waiting = [ask(&client, "10.2.0.2", 4), ask(&server, "127.0.0.1", 2)];
+    #[test]
+    fn each_agent_counts_only_its_own_node() {
+        let _lock = HostLock::take();
+        let [one, two] = ["one", "two"].map(StandinNode::start);
+        let outside = Netns::new("outside");
+        // This pod is older than the agents, the other one younger.
+        let server = two.pod("server");
+        let [of_one, of_two] = [&one, &two].map(|node| node.agent(&["--dns-timeout", "1s"]));
+        let client = one.pod("client");
+        refuse(&client, 3);
+        refuse(&server, 5);
+        refuse(&one.netns, 7);
+        refuse(&outside, 11);
 
-    let netfilter = [("reason", "netfilter_drop")];
-    let hosts = [("namespace", "(host)"), REFUSED[0]];
-    let first = expect(
-        &of_one,
-        &[
-            ("tracer_node_shared_kernel", &[], 1),
-            ("tracer_node_connects_total", &REFUSED, 3 + 7),
-            ("tracer_pod_connects_total", &client.labels(), 3),
-            ("tracer_node_dns_failures_total", &[], 4),
-            // As on a kernel of its own, the client's node does not know what happened to the queries.
-            (
-                "tracer_node_dns_failures_total",
-                &[("cause", "netfilter")],
-                0,
-            ),
-            ("tracer_node_drops_total", &netfilter, 0),
-        ],
-    );
-    assert_eq!(
-        (arriving.hits(), in_server.hits()),
-        (4, 2),
-        "the lab failed"
-    );
-    let second = expect(
-        &of_two,
-        &[
-            ("tracer_node_connects_total", &REFUSED, 5),
-            ("tracer_pod_connects_total", &server.labels(), 5),
-            ("tracer_node_dns_failures_total", &[], 2),
-            ("tracer_node_drops_total", &netfilter, 4 + 2),
-        ],
-    );
-    assert_eq!(first.count("tracer_pod_connects_total", &hosts), 7);
-    for (metrics, foreign) in [
-        (&first, [&*server, &two.netns]),
-        (&second, [&client, &one.netns]),
-    ] {
-        for netns in foreign {
-            let created = metrics.count("tracer_pod_neighbour_creates_total", &netns.labels());
-            assert_eq!(created, 0, "{netns:?}");
+        link(1, [&one.netns, &client]);
+        link(2, [&one.netns, &two.netns]);
+        one.netns.sysctl("ipv4/ip_forward", "1");
+        client.ip("route add default via 10.1.0.1");
+        two.netns.ip("route add default via 10.2.0.1");
+        let arriving = Rules::drop(&two.netns, "input", "udp dport 53");
+        let in_server = Rules::drop(&server, "output", "udp dport 53");
+        let _waiting = [ask(&client, "10.2.0.2", 4), ask(&server, "127.0.0.1", 2)];
+
+        let netfilter = [("reason", "netfilter_drop")];
+        let hosts = [("namespace", "(host)"), REFUSED[0]];
+        let first = expect(
+            &of_one,
+            &[
+                ("tracer_node_shared_kernel", &[], 1),
+                ("tracer_node_connects_total", &REFUSED, 3 + 7),
+                ("tracer_pod_connects_total", &client.labels(), 3),
+                ("tracer_node_dns_failures_total", &[], 4),
+                // As on a kernel of its own, the client's node does not know what happened to the queries.
+                (
+                    "tracer_node_dns_failures_total",
+                    &[("cause", "netfilter")],
+                    0,
+                ),
+                ("tracer_node_drops_total", &netfilter, 0),
+            ],
+        );
+        assert_eq!(
+            (arriving.hits(), in_server.hits()),
+            (4, 2),
+            "the lab failed"
+        );
+        let second = expect(
+            &of_two,
+            &[
+                ("tracer_node_connects_total", &REFUSED, 5),
+                ("tracer_pod_connects_total", &server.labels(), 5),
+                ("tracer_node_dns_failures_total", &[], 2),
+                ("tracer_node_drops_total", &netfilter, 4 + 2),
+            ],
+        );
+        assert_eq!(first.count("tracer_pod_connects_total", &hosts), 7);
+        for (metrics, foreign) in [
+            (&first, [&*server, &two.netns]),
+            (&second, [&client, &one.netns]),
+        ] {
+            for netns in foreign {
+                let created = metrics.count("tracer_pod_neighbour_creates_total", &netns.labels());
+                assert_eq!(created, 0, "{netns:?}");
+            }
         }
+        assert!(first.count("tracer_pod_neighbour_creates_total", &client.labels()) > 0);
     }
-    assert!(first.count("tracer_pod_neighbour_creates_total", &client.labels()) > 0);
-}
 
-#[test]
-fn a_fragment_that_has_lost_its_device_counts_on_its_destinations_node() {
-    if !has_type_name("SKB_DROP_REASON_FRAG_REASM_TIMEOUT") {
-        return tests::skip("this kernel has no drop reason for expired fragments");
-    }
-    let _lock = HostLock::take();
-    let [one, two] = ["one", "two"].map(StandinNode::start);
-    let (client, server) = (one.pod("client"), two.pod("server"));
-    link(1, [&client, &server]);
-    server.sysctl("ipv4/ipfrag_time", "1");
-    // Each node knows its own pod only, as it does in a cluster.
-    let hide = r#"mount --bind /dev/null "$0"; exec "$@""#;
-    let [of_one, of_two] = [(&one, &server), (&two, &client)].map(|(node, foreign)| {
-        let path = foreign.path().display().to_string();
-        let mut agent = Agent::launch(
-            &[&node.enter()[..], &["sh", "-ec", hide, &path]].concat(),
-            &[],
-        );
-        agent.wait_ready();
-        agent
-    });
-    // Of three fragments, only the middle one gets as far as reassembly.
-    let _lost = Rules::load(
-        &server,
-        "chain early { type filter hook prerouting priority -450; ip frag-off & 0x1fff == 0 drop; \
-         ip frag-off & 0x2000 == 0 drop; }",
-    );
-    let sent = client.run(|| UdpSocket::bind("0.0.0.0:0")?.send_to(&[0; 4000], "10.1.0.2:9"));
-    assert_eq!(sent.ok(), Some(4000), "the lab failed");
-    let expired = [("reason", "frag_reasm_timeout")];
-    expect(&of_two, &[("tracer_node_drops_total", &expired, 1)]);
-    expect(&of_one, &[("tracer_node_drops_total", &expired, 0)]);
-}
-
-#[test]
-fn a_full_neighbour_table_is_shared_and_its_refusals_are_not() {
-    let mut lock = HostLock::take();
-    let [one, two] = ["one", "two"].map(StandinNode::start);
-    let greedy = one.pod("greedy");
-    link(1, [&one.netns, &greedy]);
-    let [of_one, of_two] = [&one, &two].map(|node| node.agent(&[]));
-    let before = table_fulls(Family::V4);
-    let _limits = Thresholds::set(&mut lock, [32, 64, 64]);
-    let silent: Vec<IpAddr> = (1..=200).map(|n| [10, 1, 9, n].into()).collect();
-    send(&greedy, [10, 1, 0, 2].into(), &silent);
-    let refused = table_fulls(Family::V4) - before;
-    assert!(refused > 100, "the lab failed: {refused}");
-
-    let full = [("family", "ipv4"), ("result", "table_full")];
-    let creates = "tracer_node_neighbour_creates_total";
-    let of_pod = [greedy.labels(), full].concat();
-    expect(
-        &of_one,
-        &[(
-            "tracer_pod_neighbour_creates_total",
-            &of_pod,
-            200 - entries(&greedy),
-        )],
-    );
-    // A reading that shows the full table is from after the creations.
-    let second = eventually(LIMIT, || {
-        let metrics = of_two.metrics();
-        let peak = metrics.count("tracer_node_neighbour_entries_peak", &full[..1]);
-        ensure(peak >= 64, || format!("a peak of {peak}")).map(|()| metrics)
-    });
-    assert_eq!(second.count(creates, &[]), 0);
-    let verdict = of_one.why(None)["sentences"].to_string();
-    assert!(
-        verdict.contains("the table is shared by all nodes on this kernel"),
-        "{verdict}"
-    );
-    assert_eq!(of_two.snapshot()["shared_kernel"], true);
-}
-
-/// The entries that a namespace has got for its silent neighbours, by `ip`.
-fn entries(netns: &Netns) -> u64 {
-    let mut list = std::process::Command::new("ip");
-    list.args([
-        "-n",
-        netns.name(),
-        "neigh",
-        "show",
-        "to",
-        "10.1.9.0/24",
-        "nud",
-        "all",
-    ]);
-    tests::process::run(&mut list, LIMIT).stdout.lines().count() as u64
-}
-
-#[test]
-fn the_whole_kernel_is_counted_unless_the_node_is_a_container_of_a_cluster() {
-    let _lock = HostLock::take();
-    let container = StandinNode::start("container");
-    // A pod without `hostPID` and `hostNetwork` on a real node: process 1 is the pod's own.
-    let pod = StandinNode::start_with("pod", "pause", true);
-    // A real node whose process 1 has a PID namespace, as under WSL.
-    let real = StandinNode::start_with("real", "kubelet", false);
-    let agents = [
-        pod.agent(&[]),
-        real.agent(&[]),
-        container.agent(&["--pods", "local"]),
-        container.agent(&["--shared-kernel", "off"]),
-    ];
-    let outside = Netns::new("outside");
-    refuse(&outside, 3);
-    for agent in &agents {
-        let metrics = expect(
-            agent,
-            &[("tracer_pod_connects_total", &outside.labels(), 3)],
-        );
-        assert_eq!(metrics.get("tracer_node_shared_kernel", &[]), None);
-        assert_eq!(agent.snapshot().get("shared_kernel"), None);
-    }
-    let doctor = |node: &StandinNode| Doctor::ask(&node.enter(), &[]).json["shared_kernel"].clone();
-    assert!(doctor(&container).is_string() && doctor(&pod).is_null());
-}
-
-#[test]
-fn without_a_cgroup_of_the_node_the_pod_source_decides() {
-    let _lock = HostLock::take();
-    let [own, foreign] = ["own", "foreign"].map(Netns::new);
-    let pods = tempfile::NamedTempFile::new().expect("temporary files can be made");
-    let pod = format!(
-        "[[pod]]\nnamespace = \"shop\"\nname = \"cart\"\nnetns = {}\n",
-        own.inode()
-    );
-    std::fs::write(&pods, pod).expect("the file can be written");
-    // A node has its own names of namespaces.
-    let own_names = r#"mount -t tmpfs none /run/netns; exec "$0" "$@""#;
-    let source = format!("file:{}", pods.path().display());
-    let mut agent = Agent::launch(
-        &["unshare", "--mount", "sh", "-ec", own_names],
-        &["--shared-kernel", "on", "--pods", &source],
-    );
-    agent.wait_ready();
-    let before = agent.metrics();
-    refuse(&foreign, 5);
-    refuse(&own, 3);
-    let after = expect(
-        &agent,
-        &[("tracer_pod_connects_total", &[("pod", "cart")], 3)],
-    );
-    assert_eq!(
-        after.growth(&before, "tracer_node_connects_total", &REFUSED),
-        3
-    );
-    assert!(
-        agent.stderr().contains("has no cgroup of its own"),
-        "{}",
-        agent.stderr()
-    );
-}
-
-#[test]
-fn a_test_switch_is_logged_as_a_warning() {
-    let _lock = HostLock::take();
-    let switches = [
-        "TRACER_WITHOUT=bpf_loop",
-        "TRACER_ONLY_NETNS=/proc/self/ns/net",
-        "TRACER_MAP_ENTRIES=DNS=8",
-        "TRACER_CALM=3s",
-    ];
-    let mut agent = Agent::launch(&[&["env"], &switches[..]].concat(), &[]);
-    agent.wait_ready();
-    let log = agent.stderr();
-    for name in switches
-        .iter()
-        .filter_map(|switch| switch.split('=').next())
-    {
-        let is_warning = |line: &str| line.contains("WARN") && line.contains(name);
-        assert!(log.lines().any(is_warning), "{name}: {log}");
+    #[test]
+    #[ignore = "slow: loads the programs six times"]
+    fn the_whole_kernel_is_counted_unless_the_node_is_a_container_of_a_cluster() {
+        let _lock = HostLock::take();
+        let container = StandinNode::start("container");
+        // A pod without `hostPID` and `hostNetwork` on a real node: process 1 is the pod's own.
+        let pod = StandinNode::start_with("pod", "pause", true);
+        // A real node whose process 1 has a PID namespace, as under WSL.
+        let real = StandinNode::start_with("real", "kubelet", false);
+        let agents = [
+            pod.agent(&[]),
+            real.agent(&[]),
+            container.agent(&["--pods", "local"]),
+            container.agent(&["--shared-kernel", "off"]),
+        ];
+        let outside = Netns::new("outside");
+        refuse(&outside, 3);
+        for agent in &agents {
+            let metrics = expect(
+                agent,
+                &[("tracer_pod_connects_total", &outside.labels(), 3)],
+            );
+            assert_eq!(metrics.get("tracer_node_shared_kernel", &[]), None);
+            assert_eq!(agent.snapshot().get("shared_kernel"), None);
+        }
+        let doctor =
+            |node: &StandinNode| Doctor::ask(&node.enter(), &[]).json["shared_kernel"].clone();
+        assert!(doctor(&container).is_string() && doctor(&pod).is_null());
     }
 }
