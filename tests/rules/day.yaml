@@ -18,6 +18,10 @@ tests:
       - expr: count(ALERTS{alertname="TracerNeighbourTableWasFull"})
         eval_time: 26h
         exp_samples: []
+    alert_rule_test:
+      - alertname: TracerNeighbourTableWasFull
+        eval_time: 26h
+        exp_alerts: []
   - name: more failures than yesterday, by node and by cluster; a daily job and more traffic are no news
     interval: 1m
     input_series:

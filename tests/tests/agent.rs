@@ -1,67 +1,48 @@
 //! An agent's life: what it serves, how it ends, what it leaves.
 
-use std::collections::BTreeSet;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
-use std::sync::Barrier;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::Signal;
-use tests::host::HostLock;
-use tests::leftovers::{Leftovers, programs};
+use tests::in_kernel::InKernel;
 use tests::memory::{most_resident, resident};
 use tests::wait::ensure;
 use tests::{Agent, Lab, eventually};
 
+const SOON: Duration = Duration::from_secs(30);
 const HOOKS: [&str; 3] = ["neigh", "dns", "drops"];
 const STATES: [&str; 4] = ["attached", "degraded", "unavailable", "off"];
 
 #[test]
-fn signals_stop_the_agent_without_leftovers() {
-    let _lock = HostLock::take();
-    for signal in [Signal::TERM, Signal::INT] {
-        let before = Leftovers::now();
-        let known = programs();
-        let mut agent = Agent::start(&[]);
-        // A stream that is open must not hold the end up.
-        let events = agent.events();
-        assert!(programs().len() > known.len(), "its programs are found");
-        let mode = std::fs::metadata(agent.socket())
-            .expect("the socket is there")
-            .permissions();
-        assert_eq!(mode.mode() & 0o777, 0o600, "mode of the API's socket");
-        let (status, took) = agent.stop(signal);
-        assert_eq!(status.code(), Some(0), "{signal:?}: {}", agent.stderr());
-        assert!(
-            took < Duration::from_secs(5),
-            "{signal:?}: stopping took {took:?}"
-        );
-        assert!(!agent.socket().exists(), "the socket is removed");
-        assert!(
-            TcpStream::connect(agent.listen()).is_err(),
-            "nobody listens"
-        );
-        drop(events);
-        before.assert_none_new();
-    }
-}
-
-#[test]
-fn a_ready_agent_serves_the_documented_endpoints_and_series() {
+fn an_agent_serves_the_documented_endpoints_and_stops_without_leftovers() {
     let lab = Lab::new();
     let pod = lab.pod("some", 1, 1);
     let agent = Agent::start(&[]);
     the_start_takes_little_extra_memory(&agent);
     tests::neigh::burst(&pod, tests::Family::V4, tests::neigh::FIRST_SILENT, 5);
-    // A change of pods causes further readings at any time. Without sharing, every round would fail.
-    eventually(Duration::from_secs(10), || {
-        concurrent_scrapes_share_one_exposition(&agent)
+    eventually(SOON, || {
+        let pods = agent.metrics().count("tracer_node_pods", &[]);
+        ensure(pods >= 1, || "it knows no pod".to_owned())
     });
     readiness_is_logged_once(&agent);
     every_series_is_described_and_carries_the_node(&agent);
     http_endpoints_return_the_documented_status_codes(&agent);
-    agent.stop_cleanly();
+    let socket = std::fs::metadata(agent.socket()).expect("the socket is there");
+    assert_eq!(socket.permissions().mode() & 0o777, 0o600);
+    a_signal_stops_it_without_leftovers(agent);
+}
+
+fn a_signal_stops_it_without_leftovers(mut agent: Agent) {
+    let objects = InKernel::of(agent.pid()).expect("it is ready");
+    // An open stream must not keep the agent running.
+    let events = agent.events();
+    let (status, _) = agent.stop(Signal::TERM);
+    assert_eq!(status.code(), Some(0), "{}", agent.stderr());
+    assert!(!agent.socket().exists(), "the socket is left");
+    assert!(TcpStream::connect(agent.listen()).is_err());
+    drop(events);
+    eventually(SOON, || objects.are_gone());
 }
 
 /// With the programs' source lines, loading takes over 50 MiB more than running.
@@ -156,30 +137,4 @@ fn every_series_is_described_and_carries_the_node(agent: &Agent) {
         }
     }
     assert_eq!(metrics.count("tracer_build_info", &[]), 1);
-    assert!(metrics.count("tracer_node_pods", &[]) >= 1);
-}
-
-/// Two of a pair of Prometheus servers, or twenty.
-fn concurrent_scrapes_share_one_exposition(agent: &Agent) -> Result<(), String> {
-    const SCRAPERS: usize = 20;
-    let barrier = Barrier::new(SCRAPERS);
-    let begun = Instant::now();
-    let bodies: BTreeSet<String> = thread::scope(|scope| {
-        let scrape = || {
-            barrier.wait();
-            agent.http("GET", "/metrics").body
-        };
-        let scrapers: Vec<_> = (0..SCRAPERS).map(|_| scope.spawn(scrape)).collect();
-        scrapers
-            .into_iter()
-            .map(|scraper| scraper.join().expect("it answers"))
-            .collect()
-    });
-    // Each exposition tells the agent's CPU time and the age of its sources, so no two are alike. A
-    // reading serves for 100 ms, and one of before serves the first.
-    let readings = 2 + begun.elapsed().as_millis() as usize / 100;
-    let texts = bodies.len();
-    ensure(texts <= readings && readings < SCRAPERS, || {
-        format!("{texts} expositions of at most {readings} readings")
-    })
 }

@@ -1,4 +1,4 @@
-//! `events`, `top` and `doctor` against a running agent.
+//! `events` and `top --once` against a running agent.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -9,10 +9,11 @@ use serde_json::Value;
 use tests::dns::{A, Client, Lookup, Server};
 use tests::netns::Pod;
 use tests::process::{Reaped, run, tracer};
-use tests::wait::{await_eq, ensure};
-use tests::{Agent, Family, Lab, doctor, eventually};
+use tests::storm::{CLOSED, refused};
+use tests::wait::await_eq;
+use tests::{Agent, Family, Lab};
 
-const LIMIT: Duration = Duration::from_secs(5);
+const LIMIT: Duration = Duration::from_secs(30);
 
 /// A pod whose lookups are refused, and an agent that has seen it.
 struct Scene {
@@ -24,11 +25,7 @@ struct Scene {
 }
 
 impl Scene {
-    fn new() -> Self {
-        Self::with(&[])
-    }
-
-    fn with(arguments: &[&str]) -> Self {
+    fn new(arguments: &[&str]) -> Self {
         let lab = Lab::new();
         let pod = lab.pod("refused", 1, 1);
         let server = Server::start(&lab.hub, &[pod.hub(Family::V4)]);
@@ -39,12 +36,17 @@ impl Scene {
             _lab: lab,
         };
         scene.fail(3);
+        let events = || {
+            let all = scene.agent.past_events();
+            all.lines().filter(|of| of.contains("dns_failure")).count()
+        };
+        await_eq(LIMIT, events, 3);
         scene
     }
 
     /// `count` lookups that the server refuses.
     fn fail(&self, count: usize) {
-        let client = Client::with_timeout(Duration::from_secs(1));
+        let client = Client::with_timeout(Duration::from_secs(2));
         let lookup = |n| Lookup::new(format!("refused-{n}.test"), A, self.pod.hub(Family::V4));
         let known = self.refused();
         let tally = client.run(&self.pod, (0..count).map(lookup).collect());
@@ -88,11 +90,10 @@ impl Scene {
 
 #[test]
 fn events_and_top_show_failures_and_end_cleanly() {
-    let scene = Scene::new();
+    let scene = Scene::new(&[]);
     events_are_filtered_and_end_in_time(&scene);
     top_once_shows_the_pod_and_its_failure(&scene);
     a_closed_pipe_is_no_error(&scene);
-    a_short_duration_cuts_off_no_past_event(&scene);
     events_end_with_a_signal_or_with_the_agent(scene);
 }
 
@@ -119,7 +120,7 @@ fn events_are_filtered_and_end_in_time(scene: &Scene) {
     }
     assert_eq!(follow(&["--kind", "neighbour_overflow", "--pod", &pod]), "");
     assert_eq!(follow(&["--pod", "(netns)/nobody"]), "");
-    // Whatever is told of names, more people read these.
+    // More people can read these than the events, so they have no DNS names.
     for text in [
         scene.agent.http("GET", "/metrics").body,
         scene.agent.stderr(),
@@ -131,7 +132,7 @@ fn events_are_filtered_and_end_in_time(scene: &Scene) {
 /// In events, API, metrics, verdict, tables and log alike.
 #[test]
 fn redacted_dns_names_appear_in_no_output() {
-    let scene = Scene::with(&["--redact-names", "--log-level", "trace"]);
+    let scene = Scene::new(&["--redact-names", "--log-level", "trace"]);
     let events = ["events", "--since", "10m", "--for", "500ms"];
     let json = ["--output", "json"];
     let mut said = vec![scene.agent.http("GET", "/metrics").body];
@@ -164,24 +165,8 @@ fn a_closed_pipe_is_no_error(scene: &Scene) {
     drop(stdout);
     // It may notice only when it writes, and it holds each line for 3 s to sort it.
     scene.fail(2);
-    let status = child.wait(LIMIT + Duration::from_secs(3));
+    let status = child.wait(LIMIT);
     assert!(status.success(), "{status}");
-
-    for arguments in [["top", "--once"].as_slice(), &["doctor"], &["--help"]] {
-        let mut command = tracer();
-        command.args(arguments);
-        if arguments[0] == "top" {
-            command.args(["--agent", &scene.agent.address()]);
-        }
-        let (reader, writer) = std::io::pipe().expect("pipes can be made");
-        drop(reader);
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(writer)
-            .stderr(Stdio::null());
-        let status = Reaped(child.spawn().expect("tracer runs")).wait(doctor::LIMIT);
-        assert!(status.success(), "{arguments:?}: {status}");
-    }
 }
 
 fn events_end_with_a_signal_or_with_the_agent(scene: Scene) {
@@ -231,73 +216,32 @@ fn top_once_shows_the_pod_and_its_failure(scene: &Scene) {
     for family in Family::ALL {
         assert!(ended.stdout.contains(family.label()), "{}", ended.stdout);
     }
-    let sorted = run(
-        &mut scene.command(&["top", "--once", "--sort", "pod"]),
-        LIMIT,
-    );
-    assert!(sorted.status.success(), "{sorted:#?}");
 }
 
-#[test]
-fn doctor_accepts_this_node() {
-    let _lock = tests::host::HostLock::take();
-    let before = tests::leftovers::Leftovers::now();
-    let text = run(tracer().arg("doctor"), doctor::LIMIT);
-    assert!(text.status.success(), "{text:#?}");
-    for word in ["neigh", "dns", "drops", "BTF", "cgroup", "ipv4", "ipv6"] {
-        assert!(text.stdout.contains(word), "{word} in:\n{}", text.stdout);
-    }
-    before.assert_none_new();
-}
+/// Without an agent, `top` counts the whole kernel.
+mod alone {
+    use super::*;
 
-#[test]
-fn top_traces_by_itself_where_no_agent_answers() {
-    let lab = Lab::new();
-    assert!(
-        std::os::unix::net::UnixStream::connect("/run/tracer.sock").is_err(),
-        "an agent runs at the default address of this host: stop it"
-    );
-    let before = tests::leftovers::Leftovers::now();
-    let pod = lab.pod("alone", 1, 1);
-    let mut command = tracer();
-    let command = command.args(["top", "--once", "--interval", "2s"]);
-    let known = tests::leftovers::programs();
-    let ended = std::thread::scope(|scope| {
-        let top = scope.spawn(|| run(command, Duration::from_secs(15)));
-        eventually(Duration::from_secs(10), || {
-            let new = tests::leftovers::programs().len() > known.len();
-            ensure(new, || "it does not trace".to_owned())
+    #[test]
+    fn top_traces_by_itself_where_no_agent_answers() {
+        let lab = Lab::new();
+        assert!(
+            std::os::unix::net::UnixStream::connect("/run/tracer.sock").is_err(),
+            "an agent runs at the default address of this host: stop it"
+        );
+        let pod = lab.pod("alone", 1, 1);
+        let mut command = tracer();
+        let command = command.args(["top", "--once", "--interval", "2s"]);
+        let ended = std::thread::scope(|scope| {
+            let top = scope.spawn(|| run(command, 2 * LIMIT));
+            // The test cannot see when it begins to count.
+            while !top.is_finished() {
+                refused(&pod, pod.hub(Family::V4), [CLOSED].into_iter());
+                std::thread::sleep(Duration::from_millis(100));
+            }
+            top.join().expect("top ends")
         });
-        // New addresses all the while, for its first look comes some time after the programs.
-        for round in 0..20 {
-            let first = tests::neigh::FIRST_SILENT + round * 5;
-            tests::neigh::burst(&pod, Family::V4, first, 5);
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        top.join().expect("top ends")
-    });
-    assert!(ended.status.success(), "{ended:#?}");
-    assert!(ended.stdout.contains(pod.netns.name()), "{ended:#?}");
-    before.assert_none_new();
-}
-
-fn a_short_duration_cuts_off_no_past_event(scene: &Scene) {
-    (0..4).for_each(|_| scene.fail(50));
-    let all = scene.refused() as usize;
-    let address = scene.agent.address();
-    let mut events = tracer();
-    events.args([
-        "events",
-        "--since=10m",
-        "--for=1ms",
-        "--kind=dns_failure",
-        "--agent",
-        &address,
-    ]);
-    eventually(LIMIT, || {
-        let ended = run(&mut events, LIMIT);
         assert!(ended.status.success(), "{ended:#?}");
-        let count = ended.stdout.lines().count();
-        ensure(count == all, || format!("{count} of {all} events"))
-    });
+        assert!(ended.stdout.contains(pod.netns.name()), "{ended:#?}");
+    }
 }

@@ -16,7 +16,7 @@ use tests::bpffs::{BpfFs, pinned};
 use tests::in_kernel::InKernel;
 use tests::kubernetes::repository;
 use tests::netns::Pod;
-use tests::process::{check, run};
+use tests::process::{check, run, tracer};
 use tests::storm::{CLOSED, of_pod, refused};
 use tests::systemd::Systemd;
 use tests::wait::ensure;
@@ -153,6 +153,31 @@ fn programs_go_idle_ten_minutes_after_a_kill() {
     node.await_count(|| agent.metrics(), 3);
     assert_eq!(agent.metrics().count("tracer_state_resets_total", &[]), 1);
     agent.stop_cleanly();
+}
+
+#[test]
+fn detach_removes_all_pinned_state() {
+    let node = Node::new();
+    let state = node.state().display().to_string();
+    let detach_all = || {
+        run(
+            tracer().args(["agent", "--detach-all", "--state-dir", &state]),
+            SOON,
+        )
+    };
+    let agent = Agent::start(&["--state-dir", &state]);
+    let objects = InKernel::of(agent.pid()).expect("it is ready");
+    detach_all().assert_refused(1, &[&state, &agent.pid().to_string()]);
+    agent.stop_cleanly();
+    assert!(objects.are_gone().is_err(), "counting ended with the agent");
+
+    let foreign = node.state().join("foreign");
+    fs::create_dir(&foreign).expect("folders can be made");
+    let ended = detach_all();
+    assert!(ended.status.success() && foreign.exists(), "{ended:?}");
+    fs::remove_dir(&foreign).expect("folders can be removed");
+    assert!(detach_all().status.success());
+    node.await_gone(&objects);
 }
 
 /// The API server is a stand-in, so that it can fail in each way.

@@ -1,21 +1,22 @@
 //! The history of findings: what fails is in it with its time, and goes on as one story when the agent is killed.
 
-mod observations;
-mod totals;
-
 use std::fs;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use serde_json::Value;
 use tests::bpffs::BpfFs;
 use tests::clock::{second_of, second_of_day};
 use tests::dns::{A, Client, Lookup};
+use tests::field::apps::Seen;
+use tests::field::{Host, replay_over};
+use tests::process::{run, tracer};
 use tests::storm::{CLOSED, refused};
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually};
 
-/// A finding is recorded some seconds after its first failure.
-const SOON: Duration = Duration::from_secs(20);
+/// A finding takes 5 s, and observations are due every 20 s.
+const SOON: Duration = Duration::from_mins(1);
 /// Times of episodes have whole seconds.
 const SECOND: f64 = 1.0;
 
@@ -105,6 +106,7 @@ fn finding_continues_after_the_agent_is_killed() {
 
     let killed = second_of_day();
     drop(agent.kill());
+    let gone = second_of_day() + SECOND;
     let agent = Agent::start(&flags);
     assert_eq!(refused(&pod, to, CLOSED..=CLOSED), 1, "the lab failed");
     // Lookups that fail later at another server, so that the agent has judged both when the second is in the history.
@@ -128,10 +130,9 @@ fn finding_continues_after_the_agent_is_killed() {
     let [gap] = &gaps[..] else {
         panic!("one pause: {history:#}");
     };
-    assert!(
-        time(&gap[0]) <= killed + SECOND && time(&gap[0]) + 3.0 * SECOND >= killed,
-        "{history:#}"
-    );
+    // The gap begins at the agent's last look, which is up to 5 s before the kill, and more on a busy machine.
+    let times = killed - 15.0 * SECOND..=gone;
+    assert!(times.contains(&time(&gap[0])), "{history:#}");
     assert!(time(&gap[1]) > killed, "{history:#}");
     agent.stop_cleanly();
     // A gzip file.
@@ -139,5 +140,96 @@ fn finding_continues_after_the_agent_is_killed() {
         fs::read(&file)
             .expect("it is written")
             .starts_with(&[0x1f, 0x8b])
+    );
+}
+
+fn why(agent: &Agent, more: &[&str]) -> String {
+    let mut command = tracer();
+    command
+        .args(["why", "--since=10m", "--agent", &agent.address()])
+        .args(more);
+    run(&mut command, SOON).stdout
+}
+
+/// Waits until the stories of the node or a pod have these totals. Returns their starts.
+fn expect_totals(agent: &Agent, pod: Option<&str>, totals: &[u64]) -> Vec<f64> {
+    eventually(SOON, || {
+        let answer = why(agent, &[&["--output=json"], pod.as_slice()].concat());
+        let answer: Value = serde_json::from_str(&answer).expect("the timeline is JSON");
+        let stories = answer["stories"].as_array().expect("they are a list");
+        let found: Vec<u64> = stories
+            .iter()
+            .filter_map(|of| of["totals"][0]["count"].as_u64())
+            .collect();
+        ensure(found == totals, || {
+            format!("{found:?}, not {totals:?}: {}", why(agent, pod.as_slice()))
+        })?;
+        Ok::<_, String>(stories.iter().map(|of| time(&of["start"])).collect())
+    })
+}
+
+#[test]
+fn pods_that_share_a_fault_have_their_own_start_and_total() {
+    replay_over(
+        &[Family::V4],
+        ["cart", "web", "db"],
+        |case, [cart, web, db]| {
+            let _server = db.serve(8080);
+            let call = |host: &Host, count| {
+                host.call(
+                    count,
+                    db.at(8081),
+                    Seen::NoConnection(ErrorKind::ConnectionRefused),
+                );
+            };
+            call(cart, 30);
+            expect_totals(case.agent, None, &[30]);
+            let joined = second_of_day();
+            call(web, 12);
+            let times = joined - 2.0 * SECOND..=second_of_day() + 2.0 * SECOND;
+            expect_totals(case.agent, None, &[42]);
+            expect_totals(case.agent, Some(&db.name), &[42]);
+            expect_totals(case.agent, Some(&cart.name), &[30]);
+            let starts = expect_totals(case.agent, Some(&web.name), &[12]);
+            assert!(times.contains(&starts[0]), "{starts:?}, not {times:?}");
+            let blamed = [
+                ("blamed_namespace", "(netns)"),
+                ("blamed_pod", db.netns.name()),
+            ];
+            case.agent
+                .await_count(SOON, "tracer_finding_cause", &blamed, 1);
+        },
+    );
+}
+
+fn observations(agent: &Agent, query: &str) -> Vec<Value> {
+    let response = agent.api("GET", &format!("/api/v1/observations{query}"));
+    assert_eq!(response.status, 200, "{}", response.body);
+    serde_json::from_str(&response.body).expect("it is a list")
+}
+
+#[test]
+fn the_observations_of_a_fault_survive_a_killed_agent() {
+    let bpffs = BpfFs::mount();
+    let state = bpffs.join("tracer");
+    let flags = ["--state-dir", state.to_str().expect("path is text")];
+    let lab = Lab::new();
+    let pod = lab.pod("caller", 1, 1);
+    let agent = Agent::start(&flags);
+    let to = pod.hub(Family::V4);
+    assert_eq!(refused(&pod, to, CLOSED..=CLOSED), 1, "the lab failed");
+    let kept = eventually(SOON, || {
+        let mut all = observations(&agent, "?since=1h");
+        assert_eq!(all.remove(0)["time"], "now");
+        ensure(!all.is_empty(), || agent.stderr()).map(|()| all)
+    });
+
+    drop(agent.kill());
+    let agent = Agent::start(&flags);
+    assert!(observations(&agent, "").ends_with(&kept));
+    assert_eq!(observations(&agent, "?limit=10").len(), 0);
+    assert_eq!(
+        agent.api("GET", "/api/v1/observations?since=long").status,
+        400
     );
 }

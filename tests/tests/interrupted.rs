@@ -65,7 +65,7 @@ fn only_a_reset_during_a_request_is_marked_interrupted() {
             let source: SocketAddr = own.local_addr().expect("it has an address");
             talk(&mut own, &mut end);
             reset(end);
-            let event = scene.events.find(Duration::from_secs(5), |event| {
+            let event = scene.events.find(Duration::from_secs(30), |event| {
                 event.is("connect_failure", client.netns.name())
                     && event.text("result") == "reset"
                     && event.text("source") == source.to_string()

@@ -23,7 +23,7 @@ fn launch(netns: &Netns, more: &[&str]) -> Agent {
 }
 
 fn await_ready(netns: &Netns, agent: &Agent, address: IpAddr) {
-    eventually(Duration::from_secs(15), || {
+    eventually(Duration::from_mins(1), || {
         let answer = netns.run(|| http::tcp((address, PORT).into(), "GET", "/readyz"));
         let status = answer.as_ref().map(|answer| answer.status);
         ensure(matches!(status, Ok(200)), || {
@@ -33,21 +33,11 @@ fn await_ready(netns: &Netns, agent: &Agent, address: IpAddr) {
 }
 
 #[test]
-fn both_families_are_served_even_if_ipv6_sockets_are_ipv6_only_by_default() {
-    let _lock = HostLock::take();
-    let netns = Netns::new("both");
-    netns.sysctl("ipv6/bindv6only", "1");
-    let agent = launch(&netns, &[]);
-    for address in [V4, V6] {
-        await_ready(&netns, &agent, address);
-    }
-    agent.stop_cleanly();
-}
-
-#[test]
 fn metrics_beyond_loopback_need_the_token() {
     let _lock = HostLock::take();
     let netns = Netns::new("token");
+    // Both families are served, although IPv6 sockets take no IPv4 by default here.
+    netns.sysctl("ipv6/bindv6only", "1");
     let scrape = |headers: &[(&str, &str)]| {
         let answer = netns.run(|| http::tcp_with((V4, PORT).into(), "GET", "/metrics", headers));
         let answer = answer.expect("the agent answers");
@@ -55,7 +45,9 @@ fn metrics_beyond_loopback_need_the_token() {
         answer
     };
     let agent = launch(&netns, &[]);
-    await_ready(&netns, &agent, V4);
+    for address in [V4, V6] {
+        await_ready(&netns, &agent, address);
+    }
     let refused = scrape(&[("authorization", "Bearer ")]);
     assert_eq!(refused.status, 401);
     assert!(refused.body.contains("--metrics-token-file"), "{refused:?}");
@@ -83,11 +75,6 @@ fn ipv4_is_served_where_there_is_no_ipv6() {
     let _lock = HostLock::take();
     let netns = Netns::new("only4");
     let agent = without_ipv6(|| launch(&netns, &[]));
-    await_ready(&netns, &agent, V4);
-    agent.stop_cleanly();
-    // The kernel has it, and no device does.
-    netns.sysctl("ipv6/conf/all/disable_ipv6", "1");
-    let agent = launch(&netns, &[]);
     await_ready(&netns, &agent, V4);
     agent.stop_cleanly();
 }

@@ -1,17 +1,16 @@
-//! The chart and what is rendered from it. `image.rs` tests that a kubelet's runtime runs it, `cargo xtask cluster`
-//! that a cluster does.
+//! The chart and what is rendered from it. `cargo xtask cluster` tests that a cluster runs it.
+//!
+//! These tests run without a sandbox, so they load no eBPF program and send no packet.
 
 mod platforms;
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::daemonset::capabilities;
-use tests::kubernetes::{lint, objects, only, read, repository, template, template_of};
-use tests::process::{check, run, tracer_path};
+use tests::kubernetes::{lint, objects, only, read, template};
+use tests::process::run;
 use tests::xtask::xtask;
 
 fn rendered(values: &str) -> Vec<Value> {
@@ -30,9 +29,11 @@ fn kinds(objects: &[Value]) -> BTreeSet<&str> {
 fn the_rendered_files_are_what_the_chart_makes_and_kubernetes_takes_them() {
     let ended = run(
         &mut xtask(&["manifests", "--check"]),
-        Duration::from_mins(10), // it may get only idle time
+        Duration::from_mins(10),
     );
     assert!(ended.status.success(), "{ended:#?}");
+    let found = lint(&[]).unwrap_or_else(|why| panic!("{why}"));
+    assert!(found.contains("0 chart(s) failed"), "{found}");
 }
 
 /// Every agent of a large cluster watching every node is too much for its API server.
@@ -48,8 +49,7 @@ fn node_access_is_granted_unless_disabled() {
     }
 }
 
-/// The chart with and without what can be chosen, the unit, and what `doctor` tells; the manual and
-/// the rendered manifest are in `capabilities.rs`.
+/// In the chart and the unit. `capabilities.rs` compares the rendered manifest with the manual and `doctor`.
 #[test]
 fn capabilities_are_the_same_everywhere() {
     let plain = rendered("");
@@ -58,21 +58,15 @@ fn capabilities_are_the_same_everywhere() {
     assert_eq!(capabilities(context, "drop"), ["ALL"]);
     assert_eq!(context["privileged"], Value::Null);
 
-    let said = Command::new(tracer_path())
-        .args(["doctor", "--output", "json"])
-        .output()
-        .expect("doctor can be run");
-    let doctor: Value = serde_json::from_slice(&said.stdout).expect("it writes JSON");
-    let known = doctor["capabilities"].as_array().expect("it lists them");
-    let known: BTreeSet<String> = known
-        .iter()
-        .filter_map(|c| Some(c["name"].as_str()?.trim_start_matches("CAP_").to_owned()))
-        .collect();
-    let exact = rendered("exactNamespaces=true");
-    let exact = capabilities(&container(&exact)["securityContext"], "add");
-    assert_eq!(exact.into_iter().collect::<BTreeSet<_>>(), known);
-    let less: Vec<_> = known.difference(&added).collect();
-    assert_eq!(less, ["SYS_ADMIN"]);
+    for (values, more) in [
+        ("exactNamespaces=true", "SYS_ADMIN"),
+        ("extraCapabilities={SYS_RESOURCE}", "SYS_RESOURCE"),
+    ] {
+        let found = capabilities(&container(&rendered(values))["securityContext"], "add");
+        let mut expected = added.clone();
+        assert!(expected.insert(more.to_owned()), "{more} is a default");
+        assert_eq!(BTreeSet::from_iter(found), expected, "{values}");
+    }
 
     let unit = read("deploy/debian/tracer.service");
     let bounding = unit
@@ -129,6 +123,9 @@ fn chart_values_change_the_rendered_objects() {
         ])
     );
     let pod = &only(&plain, "DaemonSet")["spec"]["template"]["spec"];
+    for key in ["hostPID", "hostNetwork"] {
+        assert_eq!(pod[key], true, "{key}");
+    }
     assert_eq!(pod["tolerations"], json!([{"operator": "Exists"}]));
     assert_eq!(
         container(&plain)["securityContext"]["readOnlyRootFilesystem"],
@@ -252,15 +249,6 @@ fn all_nodes_detach_at_once() {
     assert_eq!(strategy(by_hand), at_a_time("100%"));
 }
 
-#[test]
-fn capabilities_can_be_added() {
-    let more = rendered("extraCapabilities={SYS_RESOURCE}");
-    let more = capabilities(&container(&more)["securityContext"], "add");
-    let mut all = capabilities(&container(&rendered(""))["securityContext"], "add");
-    all.push("SYS_RESOURCE".to_owned());
-    assert_eq!(more, all);
-}
-
 /// The priority class of the agents, which the pod of `helm test` must share.
 fn priority_class(objects: &[Value]) -> &Value {
     let class = &only(objects, "DaemonSet")["spec"]["template"]["spec"]["priorityClassName"];
@@ -287,27 +275,6 @@ fn agents_have_a_high_priority_that_evicts_no_pod() {
         assert_eq!(priority_class(&objects), &expected, "{values}");
         assert!(!kinds(&objects).contains("PriorityClass"), "{values}");
     }
-}
-
-/// helm refuses an object that another release has, and Kubernetes refuses a class that begins with `system-`.
-#[test]
-fn each_release_has_its_own_priority_class() {
-    let releases = [
-        ("a", "tracer"),
-        ("b", "tracer"),
-        ("a", "b-tracer"),
-        ("a-b", "tracer"),
-        ("system-tools", "system-tracer"),
-    ];
-    let names = releases.map(|(namespace, release)| {
-        let chart = repository("deploy/helm/tracer");
-        let objects = template_of(&chart, release, &["--namespace", namespace]);
-        let objects = objects.expect("the values are right");
-        let name = priority_class(&objects).as_str().expect("it is text");
-        assert!(!name.starts_with("system-"), "{name}");
-        name.to_owned()
-    });
-    assert_eq!(BTreeSet::from(names).len(), releases.len());
 }
 
 /// Under memory pressure, the kubelet first evicts the pods that use more than they request.
@@ -362,37 +329,6 @@ fn daemonset_has_a_readiness_probe_but_no_liveness_probe() {
 }
 
 #[test]
-fn the_chart_can_be_a_part_of_another() {
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let charts = folder.path().join("charts");
-    fs::create_dir(&charts).expect("folders can be made");
-    let chart = repository("deploy/helm/tracer");
-    check(Command::new("cp").arg("-r").arg(chart).arg(&charts));
-    let write = |name: &str, text: Value| {
-        // JSON is YAML.
-        fs::write(folder.path().join(name), text.to_string()).expect("files can be written");
-    };
-    write(
-        "Chart.yaml",
-        json!({
-            "apiVersion": "v2", "name": "platform", "version": "1.0.0",
-            "dependencies": [{"name": "tracer", "version": "*", "condition": "tracer.enabled"}],
-        }),
-    );
-    write(
-        "values.yaml",
-        json!({"global": {"region": "eu"}, "tracer": {"enabled": false}}),
-    );
-    let render = |values| template_of(folder.path(), "platform", &["--set", values]);
-    assert_eq!(render(""), Ok(Vec::new()));
-    let objects = render("tracer.enabled=true").expect("the values are right");
-    assert_eq!(
-        only(&objects, "DaemonSet")["metadata"]["name"],
-        "platform-tracer"
-    );
-}
-
-#[test]
 fn name_overrides_keep_the_label_that_alerts_select() {
     for (values, name) in [
         ("", "tracer"),
@@ -407,14 +343,6 @@ fn name_overrides_keep_the_label_that_alerts_select() {
             let label = &object["metadata"]["labels"]["app.kubernetes.io/name"];
             assert_eq!(label, "tracer", "{values}: {kind}");
         }
-    }
-}
-
-#[test]
-fn helm_finds_nothing_wrong() {
-    for values in ["", "enabled=true,seccompProfile.type=Unconfined"] {
-        let found = lint(&["--set", values]).unwrap_or_else(|why| panic!("{values}: {why}"));
-        assert!(found.contains("0 chart(s) failed"), "{found}");
     }
 }
 

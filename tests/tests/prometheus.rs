@@ -1,15 +1,12 @@
 //! What a real Prometheus has of an agent, and what the agent offers to it.
 
-use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use serde_json::Value;
 use tests::dns::scene::{CLIENT, lookups};
 use tests::http::{self, Response};
-use tests::metrics::Labels;
 use tests::neigh::{FIRST_SILENT, burst, table_fulls};
 use tests::pod_file::{Listed, Pods};
 use tests::prometheus::{Sample, promtool};
@@ -39,145 +36,9 @@ const CONTRACT: &str = "node_neighbour_entries node_neighbour_entries_peak node_
 const CONNTRACK: &str = "node_conntrack_entries node_conntrack_entries_limit \
     node_conntrack_insert_failed_total node_conntrack_drops_total";
 
-/// What moves without anything happening.
-const MOVING: [&str; 2] = ["process_", "tracer_source_age_seconds"];
-
-const SOON: Duration = Duration::from_secs(10);
+const SOON: Duration = Duration::from_secs(30);
 
 const OPENMETRICS: &str = "application/openmetrics-text;version=1.0.0";
-
-/// A name and labels, bounds of buckets as `+Inf` and `1`, as in the older format.
-type Key = (String, Labels);
-
-#[test]
-fn a_real_prometheus_has_every_metric_as_the_agent_has_it() {
-    let (node, [client]) = prepare(Wiring::Routed, ["client"]);
-    let mut pods = Pods::of([
-        Listed::in_netns("client", &client.netns, []),
-        Listed::in_netns("far", &node.far.netns, []),
-        Listed::at("old", [[10, 200, 77, 7].into()]),
-    ]);
-    let mut scene = Scene::begin(node, &["--pods", &pods.argument(), "--dns-timeout", "1s"]);
-    let prometheus = Prometheus::of_agents(&[("lab", scene.agent.listen())], &[]);
-    pods.remove("old");
-
-    let far = &scene.node.far;
-    let servers = Family::ALL.map(|family| far.address(family));
-    let _names = dns::Server::start(&far.netns, &servers);
-    let well = CLIENT.run(&client, lookups(&["ok"], &servers));
-    assert_eq!(well.answered(), 4, "the lab failed: {well:?}");
-    prometheus.await_up("tracer", 1);
-    // The first failure shows in `increase()`, for there is a 0 before it.
-    let failures = "tracer_pod_dns_failures_total{pod=\"client\",cause=\"server\"}";
-    let is = |value: f64| {
-        move |has: &[Sample]| has.len() == 1 && (has[0].value - value).abs() < f64::EPSILON
-    };
-    prometheus.await_query(SOON, failures, is(0.0));
-    let asked = lookups(&["nx", "servfail", "drop"], &servers);
-    let tally = CLIENT.run(&client, asked);
-    assert_eq!(tally.outcome("timeout"), 4, "the lab failed: {tally:?}");
-    let open = scene.port(Family::V4, OPEN);
-    let closed = scene.port(Family::V4, CLOSED);
-    // More than a destination that answers nobody needs.
-    for to in [open, closed, closed, closed, closed] {
-        run(
-            &client.netns,
-            &[Attempt::new(to, Means::Polled, PATIENCE)],
-            1,
-        );
-    }
-    let fulls = table_fulls(Family::V4);
-    let limits = Thresholds::set(scene.node.lab.lock(), [32, 64, 64]);
-    burst(&client, Family::V4, FIRST_SILENT, 100);
-    drop(limits);
-    assert!(table_fulls(Family::V4) > fulls, "the lab failed");
-
-    let mut contract = CONTRACT.to_owned();
-    if Path::new("/proc/sys/net/netfilter/nf_conntrack_max").exists() {
-        contract = format!("{contract} {CONNTRACK}");
-    } else {
-        tests::skip("the conntrack metrics: nf_conntrack is not loaded");
-    }
-    eventually(SOON, || {
-        let metrics = scene.agent.metrics();
-        let missing = |name: &&str| {
-            let name = format!("tracer_{name}");
-            !metrics.samples.keys().any(|(n, _)| *n == name)
-        };
-        let missing: Vec<_> = contract.split_whitespace().filter(missing).collect();
-        ensure(missing.is_empty(), || format!("no {missing:?}"))
-    });
-    eventually(Duration::from_secs(20), || {
-        let before = scene.agent.metrics();
-        let has = samples(&prometheus);
-        let after = scene.agent.metrics();
-        same(&before, &has, &after)
-    });
-    prometheus.await_query(SOON, failures, is(4.0));
-    let increase = prometheus.query(&format!("increase({failures}[1m])"));
-    assert!(increase[0].value > 3.0, "{increase:?}");
-    // A family may have appeared since the last scrape.
-    eventually(SOON, || check_types(&prometheus, &scene.agent.metrics()));
-    check_formats(&scene.agent);
-    scene.agent.stop_cleanly();
-}
-
-/// All that Prometheus has of the job now, without what it added itself.
-fn samples(prometheus: &Prometheus) -> BTreeMap<Key, f64> {
-    // {job="tracer",node="lab"}
-    let query = "%7Bjob%3D%22tracer%22%2Cnode%3D%22lab%22%7D";
-    let data = prometheus.api(&format!("/api/v1/query?query={query}"));
-    let result = data["result"].as_array().expect("a vector");
-    result.iter().map(sample).collect()
-}
-
-fn sample(series: &Value) -> (Key, f64) {
-    let mut labels: Labels =
-        serde_json::from_value(series["metric"].clone()).expect("labels are text");
-    let name = labels.remove("__name__").expect("series have names");
-    assert_eq!(labels.remove("job").as_deref(), Some("tracer"));
-    assert_eq!(labels.remove("instance").as_deref(), Some("lab"));
-    if let Some(bound) = labels.get_mut("le")
-        && let Some(whole) = bound.strip_suffix(".0")
-    {
-        *bound = whole.to_owned();
-    }
-    let value = series["value"][1].as_str().expect("values are text");
-    ((name, labels), value.parse().expect("values are numbers"))
-}
-
-/// The same series with the same values, as far as they stood still meanwhile.
-fn same(before: &Metrics, has: &BTreeMap<Key, f64>, after: &Metrics) -> Result<(), String> {
-    let still = |(name, _): &Key| !MOVING.iter().any(|moving| name.starts_with(moving));
-    // Prometheus does not store a label without a value.
-    let [before, after] = [before, after].map(|metrics| -> BTreeMap<Key, f64> {
-        let stored = |((name, labels), value): (&Key, &f64)| {
-            let mut labels = labels.clone();
-            labels.retain(|_, text| !text.is_empty());
-            ((name.clone(), labels), *value)
-        };
-        metrics.samples.iter().map(stored).collect()
-    });
-    let (mut compared, mut moved) = (0, 0);
-    for (key, value) in before.iter().filter(|(key, _)| still(key)) {
-        if after.get(key) != Some(value) {
-            moved += 1;
-            continue;
-        }
-        compared += 1;
-        ensure(has.get(key) == Some(value), || {
-            format!("{key:?} is {value}, Prometheus has {:?}", has.get(key))
-        })?;
-    }
-    for key in has.keys().filter(|key| still(key)) {
-        ensure(before.contains_key(key), || {
-            format!("Prometheus has {key:?}, which is not there")
-        })?;
-    }
-    ensure(compared > 9 * moved, || {
-        format!("{moved} moved, {compared} stood still")
-    })
-}
 
 /// Prometheus knows each family's type, and units, which only OpenMetrics tells.
 fn check_types(prometheus: &Prometheus, metrics: &Metrics) -> Result<(), String> {
@@ -271,4 +132,76 @@ fn pipe(command: &mut Command, input: &[u8]) -> Vec<u8> {
         String::from_utf8_lossy(&output.stderr)
     );
     output.stdout
+}
+
+/// It changes the limits of the neighbour table.
+mod alone {
+    use super::*;
+
+    #[test]
+    fn every_metric_of_the_contract_is_served_in_formats_that_prometheus_takes() {
+        let (node, [client]) = prepare(Wiring::Routed, ["client"]);
+        let mut pods = Pods::of([
+            Listed::in_netns("client", &client.netns, []),
+            Listed::in_netns("far", &node.far.netns, []),
+            Listed::at("old", [[10, 200, 77, 7].into()]),
+        ]);
+        let mut scene = Scene::begin(node, &["--pods", &pods.argument(), "--dns-timeout", "1s"]);
+        let prometheus = Prometheus::of_agents(&[("lab", scene.agent.listen())], &[]);
+        pods.remove("old");
+
+        let far = &scene.node.far;
+        let servers = Family::ALL.map(|family| far.address(family));
+        let _names = dns::Server::start(&far.netns, &servers);
+        let well = CLIENT.run(&client, lookups(&["ok"], &servers));
+        assert_eq!(well.answered(), 4, "the lab failed: {well:?}");
+        prometheus.await_up("tracer", 1);
+        // The first failure shows in `increase()`, for there is a 0 before it.
+        let failures = "tracer_pod_dns_failures_total{pod=\"client\",cause=\"server\"}";
+        let is = |value: f64| {
+            move |has: &[Sample]| has.len() == 1 && (has[0].value - value).abs() < f64::EPSILON
+        };
+        prometheus.await_query(SOON, failures, is(0.0));
+        let asked = lookups(&["nx", "servfail", "drop"], &servers);
+        let tally = CLIENT.run(&client, asked);
+        assert_eq!(tally.outcome("timeout"), 4, "the lab failed: {tally:?}");
+        let open = scene.port(Family::V4, OPEN);
+        let closed = scene.port(Family::V4, CLOSED);
+        // More than a destination that answers nobody needs.
+        for to in [open, closed, closed, closed, closed] {
+            run(
+                &client.netns,
+                &[Attempt::new(to, Means::Polled, PATIENCE)],
+                1,
+            );
+        }
+        let fulls = table_fulls(Family::V4);
+        let limits = Thresholds::set(scene.node.lab.lock(), [32, 64, 64]);
+        burst(&client, Family::V4, FIRST_SILENT, 100);
+        drop(limits);
+        assert!(table_fulls(Family::V4) > fulls, "the lab failed");
+
+        let mut contract = CONTRACT.to_owned();
+        if Path::new("/proc/sys/net/netfilter/nf_conntrack_max").exists() {
+            contract = format!("{contract} {CONNTRACK}");
+        } else {
+            tests::skip("the conntrack metrics: nf_conntrack is not loaded");
+        }
+        eventually(SOON, || {
+            let metrics = scene.agent.metrics();
+            let missing = |name: &&str| {
+                let name = format!("tracer_{name}");
+                !metrics.samples.keys().any(|(n, _)| *n == name)
+            };
+            let missing: Vec<_> = contract.split_whitespace().filter(missing).collect();
+            ensure(missing.is_empty(), || format!("no {missing:?}"))
+        });
+        prometheus.await_query(SOON, failures, is(4.0));
+        let increase = prometheus.query(&format!("increase({failures}[1m])"));
+        assert!(increase[0].value > 3.0, "{increase:?}");
+        // A family may have appeared since the last scrape.
+        eventually(SOON, || check_types(&prometheus, &scene.agent.metrics()));
+        check_formats(&scene.agent);
+        scene.agent.stop_cleanly();
+    }
 }

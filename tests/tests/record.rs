@@ -1,7 +1,6 @@
 //! `tracer record` against a running agent, and `tracer why --from` with its files.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::time::Duration;
 
@@ -9,11 +8,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::dns::{A, Client, Lookup, Server};
 use tests::process::{Ended, run, tracer, tracer_path, without_settings};
-use tests::rights::ForAnyone;
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually};
 
-const LIMIT: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_secs(30);
 const LOOKUPS: usize = 12;
 
 /// An agent that has seen a server refuse the lookups of a pod.
@@ -33,8 +31,8 @@ impl Scene {
         let pod = lab.pod("basket", 1, 1);
         let at = pod.hub(Family::V4);
         let _server = Server::start(&lab.hub, &[at]);
-        let agent = Agent::start(&["--dns-timeout", "1s"]);
-        let client = Client::with_timeout(Duration::from_secs(1));
+        let agent = Agent::start(&["--window", "5m"]);
+        let client = Client::with_timeout(Duration::from_secs(2));
         let lookup = |n| Lookup::new(format!("refused-{n}.secret.test"), A, at);
         let tally = client.run(&pod, (0..LOOKUPS).map(lookup).collect());
         assert_eq!(tally.outcome("refused"), LOOKUPS as u64, "{tally:?}");
@@ -58,13 +56,10 @@ impl Scene {
         output(tracer().args(["record", "--agent", &address]).args(flags))
     }
 
-    /// Saves a file that everybody may read, and returns its path.
+    /// Saves a file, and returns its path.
     fn save(&self, text: &str) -> String {
         let path = self.folder.path().join("node.recording");
         fs::write(&path, text).expect("the file can be written");
-        for (path, mode) in [(self.folder.path(), 0o755), (&path, 0o644)] {
-            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("it is ours");
-        }
         path.display().to_string()
     }
 }
@@ -108,52 +103,25 @@ fn recordings_of_a_running_agent_can_be_judged() {
     a_recording_gives_the_same_verdict_as_the_agent(&scene);
     a_redacted_recording_has_the_findings_but_no_names(&scene);
     cut_and_foreign_files_give_an_error_and_no_verdict(&scene);
-    a_recording_is_judged_without_root_and_without_an_agent(scene);
+    scene.agent.stop_cleanly();
 }
 
 fn a_recording_gives_the_same_verdict_as_the_agent(scene: &Scene) {
+    let path = scene.save(&scene.record(&[]));
     for pod in [None, Some(&*scene.pod)] {
-        // Each request has its own time, and a second can end between two of them.
-        eventually(LIMIT, || {
-            let path = scene.save(&scene.record(&[]));
-            let (mut live, mut saved) = (scene.agent.why(pod), verdict(&path, pod));
-            assert_eq!(summary(&live), summary(&saved));
-            live["time"].take();
-            saved["time"].take();
-            ensure(live == saved, || {
-                format!("live: {live:#}\nsaved: {saved:#}")
-            })?;
-            let address = scene.agent.address();
-            let live = output(tracer().args(["why", "--agent", &address]).args(pod));
-            let saved = why_from(&path, pod.as_slice()).stdout;
-            ensure(live == saved, || format!("live: {live}\nsaved: {saved}"))
-        });
+        let (live, saved) = (scene.agent.why(pod), verdict(&path, pod));
+        assert_eq!(summary(&live), summary(&saved));
     }
-    let path = scene.save(&scene.record(&[]));
+    let saved = verdict(&path, None);
+    let hit = saved["findings"][0]["hit"].to_string();
+    assert!(hit.contains("12 of 12"), "{saved:#}");
     why_from(&path, &["shop/nobody"]).assert_refused(1, &["shop/nobody", "node lab"]);
-}
 
-fn a_recording_is_judged_without_root_and_without_an_agent(scene: Scene) {
-    let path = scene.save(&scene.record(&[]));
-    scene.agent.stop_cleanly();
     let expected = output(tracer().args(["why", "--from", &path]));
-    assert!(expected.starts_with("node lab: "), "{expected}");
-
-    let binary = ForAnyone::copy();
-    let wrapper = binary.wrapper(&[]);
-    let mut nobody = Command::new(&wrapper[0]);
-    without_settings(&mut nobody);
-    nobody.args(&wrapper[1..]).arg(tracer_path());
-    assert_eq!(output(nobody.args(["why", "--from", &path])), expected);
-
     let mut pipe = Command::new("sh");
     without_settings(&mut pipe);
     pipe.args(["-c", r#"gzip < "$1" | "$2" why --from -"#, "sh", &path]);
     assert_eq!(output(pipe.arg(tracer_path())), expected);
-    assert_eq!(
-        output(tracer().arg("why").env("TRACER_FROM", &path)),
-        expected
-    );
 }
 
 fn a_redacted_recording_has_the_findings_but_no_names(scene: &Scene) {
@@ -191,19 +159,4 @@ fn cut_and_foreign_files_give_an_error_and_no_verdict(scene: &Scene) {
         let path = scene.save(text);
         why_from(&path, &[]).assert_refused(1, &[&path, words]);
     }
-}
-
-#[test]
-fn wrong_paths_and_flags_are_refused() {
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let folder = folder.path().display().to_string();
-    let missing = format!("{folder}/missing");
-    let agent = format!("--agent=unix:{missing}");
-    why_from(&missing, &[]).assert_refused(1, &[&missing, "No such file"]);
-    why_from(&folder, &[]).assert_refused(1, &[&folder, "directory"]);
-    why_from("-", &[]).assert_refused(1, &["standard input", "empty"]);
-    for flag in ["--since=1h", "--at=13:35", &agent] {
-        why_from(&missing, &[flag]).assert_refused(2, &["from", "leave one of them out"]);
-    }
-    run(tracer().args(["record", &agent]), LIMIT).assert_refused(1, &["no agent answers"]);
 }

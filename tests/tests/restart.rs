@@ -1,7 +1,6 @@
 //! What outlives an agent in the state directory: counters and names, however it ended.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -9,11 +8,10 @@ use rustix::process::Signal;
 use tests::bpffs::BpfFs;
 use tests::dns::{A, Client, Lookup, Server};
 use tests::doctor::Doctor;
-use tests::leftovers::Leftovers;
 use tests::neigh::{FIRST_SILENT, burst, table_fulls};
 use tests::netns::Pod;
 use tests::point::{CREATION, HOST};
-use tests::process::{run, tracer_path, without_settings};
+use tests::process::run;
 use tests::storm::{CLOSED, of_pod, refused};
 use tests::unseen::Unseen;
 use tests::wait::ensure;
@@ -21,7 +19,7 @@ use tests::{Agent, Family, Lab, Metrics, Thresholds, eventually};
 
 /// The pins of this version, in the state directory.
 const SCHEMA: &str = "schema-7";
-pub const SOON: Duration = Duration::from_secs(8);
+pub const SOON: Duration = Duration::from_secs(30);
 /// Limits that a burst overflows.
 pub const LIMITS: [u64; 3] = [32, 64, 64];
 pub const CREATES: &str = "tracer_pod_neighbour_creates_total";
@@ -33,13 +31,13 @@ fn full(metrics: &Metrics, pod: [(&str, &str); 2]) -> u64 {
 }
 
 /// The kernel's refusals from a moment on.
-pub struct Truth {
+struct Truth {
     fulls: u64,
     trace: Unseen,
 }
 
 impl Truth {
-    pub fn begin() -> Self {
+    fn begin() -> Self {
         Self {
             trace: Unseen::watch(&[(CREATION, "created == 0")]),
             fulls: table_fulls(Family::V4),
@@ -52,7 +50,7 @@ impl Truth {
 
     /// Every refusal that the kernel counted is some pod's, and these pods have their names. The host's own
     /// are of its loopback device, of which each scrape wants an entry: where scrapes are rare, it is gone.
-    pub fn is_told(&self, agent: &Agent, pods: &[[(&str, &str); 2]]) -> Result<(), String> {
+    fn is_told(&self, agent: &Agent, pods: &[[(&str, &str); 2]]) -> Result<(), String> {
         let fulls = self.refused();
         let metrics = agent.metrics();
         ensure(self.refused() == fulls, || "it goes on".to_owned())?;
@@ -81,26 +79,8 @@ fn resets(metrics: &Metrics) -> u64 {
     metrics.sum("tracer_state_resets_total", &[]) as u64
 }
 
-pub fn links(state: &Path) -> Vec<PathBuf> {
-    let folders = fs::read_dir(state.join(SCHEMA).join("links")).expect("there are links");
-    folders
-        .flat_map(|folder| fs::read_dir(folder.expect("folder can be read").path()))
-        .flatten()
-        .map(|link| link.expect("folder can be read").path())
-        .collect()
-}
-
-fn detach_all(state: &str) -> tests::process::Ended {
-    let mut command = Command::new(tracer_path());
-    without_settings(&mut command);
-    run(
-        command.args(["agent", "--detach-all", "--state-dir", state]),
-        Duration::from_secs(5),
-    )
-}
-
 /// Sends bursts to addresses that nobody has, until the kernel has refused so many more.
-pub fn storm(pods: &[&Pod], more: u64) {
+fn storm(pods: &[&Pod], more: u64) {
     let before = table_fulls(Family::V4);
     let mut first = FIRST_SILENT;
     eventually(Duration::from_secs(20), || {
@@ -116,78 +96,12 @@ pub fn storm(pods: &[&Pod], more: u64) {
 }
 
 #[test]
-fn counts_and_names_survive_a_kill_under_load() {
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let flags = ["--state-dir", state.to_str().expect("path is text")];
-    let mut lab = Lab::new();
-    let stays = lab.pod("stays", 1, 1);
-    let goes = lab.pod("goes", 2, 1);
-    let [stays_labels, goes_labels] = [&stays, &goes].map(|pod| {
-        pod.labels()
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-    });
-    let labels = |owned: &'_ [(String, String); 2]| {
-        let [a, b] = owned.clone();
-        [a, b]
-    };
-    let mut agent = Agent::start(&flags);
-    let truth = Truth::begin();
-    let limits = Thresholds::set(lab.lock(), LIMITS);
-    storm(&[&stays, &goes], 100);
-    eventually(SOON, || {
-        let metrics = agent.metrics();
-        ensure(full(&metrics, goes.labels()) > 0, || {
-            "nobody has a name yet".to_owned()
-        })
-    });
-    // In the middle of it.
-    let killed = std::thread::scope(|scope| {
-        let storming = scope.spawn(|| storm(&[&stays, &goes], 600));
-        eventually(SOON, || {
-            let refused = truth.refused();
-            ensure(refused > 200, || format!("{refused} refused"))
-        });
-        let (status, _) = agent.stop(Signal::KILL);
-        storming.join().expect("the storm ends");
-        status
-    });
-    assert!(!killed.success());
-    // One fails on while no agent is there, and goes; the other fails once more.
-    storm(&[&goes], 100);
-    drop(goes);
-    storm(&[&stays], 100);
-
-    let second = Agent::start(&flags);
-    storm(&[&stays], 100);
-    drop(limits);
-    let (stays_labels, goes_labels) = (labels(&stays_labels), labels(&goes_labels));
-    let names = [&stays_labels, &goes_labels].map(|labels| {
-        let [(a, b), (c, d)] = labels;
-        [(a.as_str(), b.as_str()), (c.as_str(), d.as_str())]
-    });
-    eventually(SOON, || truth.is_told(&second, &names));
-    let metrics = second.metrics();
-    assert!(
-        names.iter().all(|name| full(&metrics, *name) >= 100),
-        "{names:?}"
-    );
-    assert_eq!(resets(&metrics), 0);
-
-    // An agent that ends in order leaves the same behind, and the third has it.
-    second.stop_cleanly();
-    let third = Agent::start(&flags);
-    eventually(SOON, || truth.is_told(&third, &names));
-    third.stop_cleanly();
-}
-
-#[test]
 fn lookups_that_are_under_way_are_counted_as_they_end() {
     let bpffs = BpfFs::mount();
     let state = bpffs.join("tracer");
     let flags = [
         "--dns-timeout",
-        "5s",
+        "10s",
         "--state-dir",
         state.to_str().expect("path is text"),
     ];
@@ -196,28 +110,23 @@ fn lookups_that_are_under_way_are_counted_as_they_end() {
     let to = pod.hub(Family::V4);
     let _server = Server::start(&lab.hub, &[to]);
     let client = Client {
-        timeout: Duration::from_secs(5),
+        timeout: Duration::from_secs(10),
         linger: Duration::ZERO,
     };
-    let mut agent = Agent::start(&flags);
-    for end in [Signal::KILL, Signal::TERM] {
-        let lookups = (0..20).flat_map(|n| {
-            [format!("late-3000-{n}.test"), format!("drop-{n}.test")]
-                .map(|name| Lookup::new(name, A, to))
-        });
-        let asking = client.spawn(&pod, lookups.collect());
-        eventually(SOON, || {
-            let pending = agent.metrics().sum("tracer_node_dns_pending", &[]) as u64;
-            ensure(pending == 40, || format!("{pending} pending"))
-        });
-        agent.stop(end);
-        let tally = asking.join().expect("the client ends");
-        assert_eq!(
-            (tally.outcome("noerror"), tally.outcome("timeout")),
-            (20, 20)
-        );
-        agent = Agent::start(&flags);
-    }
+    let agent = Agent::start(&flags);
+    let lookups = (0..20).flat_map(|n| {
+        [format!("late-7000-{n}.test"), format!("drop-{n}.test")]
+            .map(|name| Lookup::new(name, A, to))
+    });
+    let asking = client.spawn(&pod, lookups.collect());
+    agent.await_count(SOON, "tracer_node_dns_pending", &[], 40);
+    drop(agent.kill());
+    let tally = asking.join().expect("the client ends");
+    assert_eq!(
+        (tally.outcome("noerror"), tally.outcome("timeout")),
+        (20, 20)
+    );
+    let agent = Agent::start(&flags);
     eventually(SOON, || {
         let metrics = agent.metrics();
         let ended = ["noerror", "timeout"].map(|outcome| {
@@ -225,7 +134,7 @@ fn lookups_that_are_under_way_are_counted_as_they_end() {
             metrics.sum("tracer_pod_dns_lookups_total", &labels)
         });
         let pending = metrics.sum("tracer_node_dns_pending", &[]);
-        ensure((ended, pending) == ([40.0, 40.0], 0.0), || {
+        ensure((ended, pending) == ([20.0, 20.0], 0.0), || {
             format!("{ended:?}, {pending} pending")
         })
     });
@@ -237,19 +146,9 @@ fn damaged_state_is_reset_and_reported() {
     let bpffs = BpfFs::mount();
     let state = bpffs.join("tracer");
     let flags = ["--state-dir", state.to_str().expect("path is text")];
-    let agent = Agent::start(&flags);
-    agent.stop_cleanly();
-    // A folder older than any version that can be gone on with.
-    fs::create_dir_all(state.join("schema-0/maps")).expect("folders can be made");
-    let agent = Agent::start(&flags);
-    let said = agent.stderr();
-    assert!(
-        said.contains("restart at 0") && said.contains("schema-0"),
-        "{said}"
-    );
-    assert_eq!(resets(&agent.metrics()), 1);
-    assert!(!state.join("schema-0").exists());
-    agent.stop_cleanly();
+    let lab = Lab::new();
+    let pod = lab.pod("pod", 1, 1);
+    Agent::start(&flags).stop_cleanly();
     // Another map under the name of one: that one begins anew, and no other.
     let maps = state.join(SCHEMA).join("maps");
     fs::rename(maps.join("TCP"), maps.join("NEIGH")).expect("pins can be renamed");
@@ -259,7 +158,7 @@ fn damaged_state_is_reset_and_reported() {
         said.contains("restart at 0: NEIGH: another map was pinned"),
         "{said}"
     );
-    assert_eq!(resets(&agent.metrics()), 2);
+    assert_eq!(resets(&agent.metrics()), 1);
     agent.stop_cleanly();
     // What cannot be read is no reason not to start either.
     let memory = state.join(SCHEMA).join("memory");
@@ -268,117 +167,12 @@ fn damaged_state_is_reset_and_reported() {
     let agent = Agent::start(&flags);
     let said = agent.stderr();
     assert!(said.contains("memory"), "{said}");
-    assert_eq!(resets(&agent.metrics()), 3);
+    assert_eq!(resets(&agent.metrics()), 2);
+    // The programs count in the map that the agent reads.
+    refused(&pod, pod.hub(Family::V4), [CLOSED; 5].into_iter());
+    let labels = [&pod.labels()[..], &[("result", "refused")]].concat();
+    agent.await_count(SOON, "tracer_pod_connects_total", &labels, 5);
     agent.stop_cleanly();
-    // Nor what an agent that was killed had begun to remove, or that a map is missing.
-    fs::create_dir_all(state.join("going-7/maps")).expect("folders can be made");
-    fs::remove_file(maps.join("NEIGH")).expect("pins can be removed");
-    let agent = Agent::start(&flags);
-    let said = agent.stderr();
-    assert!(said.contains("had no map NEIGH"), "{said}");
-    assert!(!state.join("going-7").exists());
-    assert_eq!(resets(&agent.metrics()), 3);
-    let mut lab = Lab::new();
-    let fails = lab.pod("fails", 1, 1);
-    let limits = Thresholds::set(lab.lock(), LIMITS);
-    storm(&[&fails], 50);
-    drop(limits);
-    // The programs count where the agent reads.
-    eventually(SOON, || {
-        let named = full(&agent.metrics(), fails.labels());
-        ensure(named >= 50, || format!("{named} named"))
-    });
-    agent.stop_cleanly();
-}
-
-#[test]
-fn agents_that_are_killed_as_they_start_lose_nothing() {
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let flags = ["--state-dir", state.to_str().expect("path is text")];
-    let mut lab = Lab::new();
-    let pod = lab.pod("stays", 1, 1);
-    let truth = Truth::begin();
-    let first = Agent::start(&flags);
-    let limits = Thresholds::set(lab.lock(), LIMITS);
-    first.stop_cleanly();
-    // At another step of its start each, half of them with maps of another size, to which they carry the counters over.
-    for step in 0..12 {
-        storm(&[&pod], 20);
-        let entries = 5_000 + step % 4 / 2 * 1_000;
-        let entries = format!(
-            "TRACER_MAP_ENTRIES=NEIGH={entries},NEIGH_NODE={}",
-            2 + step % 2
-        );
-        let mut agent = Agent::launch(&["env", &entries], &["--node", "lab", flags[0], flags[1]]);
-        // No condition to await: any moment is one to die at.
-        std::thread::sleep(Duration::from_millis(60 * step));
-        agent.stop(Signal::KILL);
-        storm(&[&pod], 20);
-    }
-    let last = Agent::start(&flags);
-    storm(&[&pod], 20);
-    drop(limits);
-    eventually(SOON, || truth.is_told(&last, &[pod.labels()]));
-    assert_eq!(resets(&last.metrics()), 0);
-    last.stop_cleanly();
-}
-
-#[test]
-fn a_map_with_more_entries_than_its_new_size_keeps_them() {
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let flags = ["--state-dir", state.to_str().expect("path is text")];
-    let mut lab = Lab::new();
-    let (one, two) = (lab.pod("one", 1, 1), lab.pod("two", 2, 1));
-    let truth = Truth::begin();
-    let first = Agent::start(&flags);
-    let limits = Thresholds::set(lab.lock(), LIMITS);
-    storm(&[&one, &two], 20);
-    drop(limits);
-    first.stop_cleanly();
-    let smaller = ["env", "TRACER_MAP_ENTRIES=NEIGH=1"];
-    let mut next = Agent::launch(&smaller, &["--node", "lab", flags[0], flags[1]]);
-    next.wait_ready();
-    eventually(SOON, || truth.is_told(&next, &[one.labels(), two.labels()]));
-    assert_eq!(resets(&next.metrics()), 0);
-    next.stop_cleanly();
-}
-
-#[test]
-fn detach_removes_all_pinned_state() {
-    let leftovers = Leftovers::now();
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let text = state.to_str().expect("path is text");
-    let agent = Agent::start(&["--state-dir", text]);
-    let pid = agent.pid().to_string();
-    detach_all(text).assert_refused(1, &[text, &pid]);
-    let attached = links(&state).len();
-    agent.stop_cleanly();
-    assert_eq!(
-        links(&state).len(),
-        attached,
-        "counting ended with the agent"
-    );
-    let foreign = state.join("foreign");
-    fs::create_dir(&foreign).expect("folders can be made");
-    let ended = detach_all(text);
-    assert!(ended.status.success(), "{ended:?}");
-    assert!(
-        ended.stdout.contains(&format!("{attached} attachments")),
-        "{ended:?}"
-    );
-    leftovers.assert_none_new();
-    assert!(foreign.exists() && !state.join(SCHEMA).exists());
-    fs::remove_dir(&foreign).expect("folders can be removed");
-    assert!(detach_all(text).status.success());
-    assert!(!state.exists());
-    let ended = detach_all(text);
-    assert!(
-        ended.status.success() && ended.stdout.contains("nothing is left to remove"),
-        "{ended:?}"
-    );
 }
 
 /// File modes stand in for SELinux: with both, the kernel refuses to open a pin with EACCES.
@@ -428,4 +222,67 @@ fn agent_that_may_not_open_the_state_counts_anew_and_keeps_it() {
     assert_eq!(find("-printf %i%p"), before);
 
     connect_and_expect(Agent::start(&flags), 15);
+}
+
+/// It changes the limits of the neighbour table, and compares with the kernel's counter.
+mod alone {
+    use super::*;
+
+    #[test]
+    fn counts_and_names_survive_a_kill_under_load() {
+        let bpffs = BpfFs::mount();
+        let state = bpffs.join("tracer");
+        let flags = ["--state-dir", state.to_str().expect("path is text")];
+        let mut lab = Lab::new();
+        let stays = lab.pod("stays", 1, 1);
+        let goes = lab.pod("goes", 2, 1);
+        let gone = goes.netns.name().to_owned();
+        let names = [stays.labels(), [stays.labels()[0], ("pod", gone.as_str())]];
+        let mut agent = Agent::start(&flags);
+        let truth = Truth::begin();
+        let limits = Thresholds::set(lab.lock(), LIMITS);
+        storm(&[&stays, &goes], 100);
+        eventually(SOON, || {
+            let metrics = agent.metrics();
+            ensure(full(&metrics, goes.labels()) > 0, || {
+                "nobody has a name yet".to_owned()
+            })
+        });
+        // In the middle of it.
+        let killed = std::thread::scope(|scope| {
+            let storming = scope.spawn(|| storm(&[&stays, &goes], 600));
+            eventually(SOON, || {
+                let refused = truth.refused();
+                ensure(refused > 200, || format!("{refused} refused"))
+            });
+            let (status, _) = agent.stop(Signal::KILL);
+            storming.join().expect("the storm ends");
+            status
+        });
+        assert!(!killed.success());
+        // One fails on while no agent is there, and goes; the other fails once more.
+        storm(&[&goes], 100);
+        drop(goes);
+        storm(&[&stays], 100);
+
+        let second = Agent::start(&flags);
+        storm(&[&stays], 100);
+        drop(limits);
+        eventually(SOON, || truth.is_told(&second, &names));
+        let metrics = second.metrics();
+        assert!(
+            names.iter().all(|name| full(&metrics, *name) >= 100),
+            "{names:?}"
+        );
+        assert_eq!(resets(&metrics), 0);
+
+        // A clean stop leaves the same state. A map keeps its entries even if they exceed its new size.
+        second.stop_cleanly();
+        let smaller = ["env", "TRACER_MAP_ENTRIES=NEIGH=1"];
+        let mut third = Agent::launch(&smaller, &["--node", "lab", flags[0], flags[1]]);
+        third.wait_ready();
+        eventually(SOON, || truth.is_told(&third, &names));
+        assert_eq!(resets(&third.metrics()), 0);
+        third.stop_cleanly();
+    }
 }

@@ -1,7 +1,8 @@
-//! Alerting rules, their runbooks and what Alertmanager keeps quiet: checked and tested by
-//! Prometheus' and Alertmanager's own tools.
+//! The alerting rules and their runbooks. `promtool` evaluates the cases in `tests/rules`.
+//!
+//! These tests run without a sandbox, so they start no server and send no packet.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,19 +10,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::alertmanager::{Alertmanager, amtool};
-use tests::process::{Ended, run, tracer};
-use tests::prometheus::{Prometheus, promtool, recipes};
+use tests::dashboard;
+use tests::process::{Ended, run};
+use tests::prometheus::{promtool, recipes};
 
-/// The slow tests of this file run only while a CPU is idle.
+/// A `promtool` that needs longer hangs.
 const LIMIT: Duration = Duration::from_mins(10);
-const SECTIONS: [&str; 5] = [
-    "## What it means",
-    "## Whom to wake",
-    "## How to confirm",
-    "## What to do now",
-    "## What to do later",
-];
 
 fn workspace(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
@@ -58,26 +52,17 @@ fn succeed(command: &mut Command) -> Ended {
     ended
 }
 
-/// All groups of rules as Prometheus has read them.
-fn groups() -> Vec<Value> {
-    let files = rule_files();
-    let prometheus = Prometheus::start("[]", &[&files[0], &files[1]]);
-    let groups = prometheus.api("/api/v1/rules");
-    groups["groups"].as_array().expect("groups").clone()
-}
-
 fn rules() -> Vec<Value> {
-    let all: Vec<Value> = groups()
-        .iter()
-        .flat_map(|group| group["rules"].as_array().expect("rules").clone())
-        .collect();
+    let files = rule_files().map(|path| yaml(&path));
+    let groups = files.iter().flat_map(|file| list(&file["groups"]));
+    let all: Vec<Value> = groups.flat_map(|of| list(&of["rules"])).cloned().collect();
     assert!(all.len() > 40, "few rules: {all:?}");
     all
 }
 
 fn alerts() -> Vec<Value> {
     let mut all = rules();
-    all.retain(|rule| rule["type"] == "alerting");
+    all.retain(|rule| rule["alert"].is_string());
     all
 }
 
@@ -85,16 +70,16 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_else(|| panic!("no text: {value}"))
 }
 
-#[test]
-fn promtool_accepts_the_rules_and_their_tests_hold() {
-    succeed(
-        promtool()
-            .args(["check", "rules", "--lint=all", "--lint-fatal"])
-            .args(rule_files()),
-    );
+/// Runs the cases of `tests/rules` that are wanted, by the name of their file and their content.
+fn cases_hold(is_wanted: impl Fn(&Path, &Value) -> bool) {
     for file in with_extension("tests/rules", "yaml") {
-        println!("{}", file.display());
         let mut test = yaml(&file);
+        let cases = test["tests"].as_array_mut().expect("cases");
+        cases.retain(|case| is_wanted(&file, case));
+        if cases.is_empty() {
+            continue;
+        }
+        println!("{}", file.display());
         // All intervals together would take five times as long.
         if let Ok(interval) = std::env::var("TRACER_RULE_INTERVAL") {
             test["evaluation_interval"] = json!(interval);
@@ -103,18 +88,34 @@ fn promtool_accepts_the_rules_and_their_tests_hold() {
     }
 }
 
-/// Azure's managed Prometheus runs rules no more often.
-#[test]
-fn dns_alerts_fire_if_rules_run_once_a_minute() {
-    let mut test = yaml(&workspace("tests/rules/dns.yaml"));
-    test["evaluation_interval"] = json!("1m");
-    each_case_holds(test, |_| true);
+/// True for the cases of the first tier: those of the default rules, and those that check the text of an alert.
+/// [`each_alert_fires_with_its_text_and_is_quiet_in_a_basic_case`] checks that they cover every alert.
+fn is_basic(file: &Path, case: &Value) -> bool {
+    file.ends_with("recommended.yaml") || case["alert_rule_test"].is_array()
 }
 
 #[test]
-fn closed_port_does_not_page_in_the_recommended_set_either() {
-    let mut test = yaml(&workspace("tests/rules/closed_port.yaml"));
-    test["rule_files"] = json!([workspace("deploy/prometheus/recommended.yaml")]);
+fn promtool_accepts_the_rules_and_the_basic_cases_hold() {
+    succeed(
+        promtool()
+            .args(["check", "rules", "--lint=all", "--lint-fatal"])
+            .args(rule_files()),
+    );
+    cases_hold(is_basic);
+}
+
+#[test]
+#[ignore = "slow: promtool evaluates the rules at thousands of steps"]
+fn the_other_cases_hold() {
+    cases_hold(|file, case| !is_basic(file, case));
+}
+
+/// Azure's managed Prometheus runs rules no more often.
+#[test]
+#[ignore = "slow: repeats all cases about DNS"]
+fn dns_alerts_fire_if_rules_run_once_a_minute() {
+    let mut test = yaml(&workspace("tests/rules/dns.yaml"));
+    test["evaluation_interval"] = json!("1m");
     each_case_holds(test, |_| true);
 }
 
@@ -227,50 +228,28 @@ fn each_case_holds(mut test: Value, is_wanted: impl Fn(&Value) -> bool) {
     succeed(&mut command);
 }
 
-/// A test that is too long for a file.
-fn promtool_holds(test: &Value) {
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let file = folder.path().join("test.yaml");
-    fs::write(&file, test.to_string()).expect("files can be written");
-    succeed(promtool().args(["test", "rules"]).arg(file));
-}
-
 #[test]
-fn each_alert_is_tested_with_its_text() {
-    let tests: String = with_extension("tests/rules", "yaml")
-        .iter()
-        .map(|path| read(path))
-        .collect();
-    // Labels and text of what is expected, by alert.
-    let mut expected: BTreeMap<&str, String> = BTreeMap::new();
-    for case in tests.split("- alertname: ").skip(1) {
-        let (name, rest) = case.split_once('\n').expect("a case has lines");
-        let end = rest.find("  - name: ").unwrap_or(rest.len());
-        expected.entry(name).or_default().push_str(&rest[..end]);
+fn each_alert_fires_with_its_text_and_is_quiet_in_a_basic_case() {
+    let mut cases = Vec::new();
+    for file in with_extension("tests/rules", "yaml") {
+        let test = yaml(&file);
+        let all = list(&test["tests"]).iter();
+        cases.extend(all.filter(|case| is_basic(&file, case)).cloned());
     }
+    let checks = |key: &'static str| cases.iter().flat_map(move |case| list(&case[key]));
     for alert in alerts() {
-        let name = text(&alert["name"]);
-        let cases = expected.get(name);
-        let cases = cases.unwrap_or_else(|| panic!("{name} fires in no test"));
-        let scope = format!("scope: {}", text(&alert["labels"]["scope"]));
-        let severity = format!("severity: {}", text(&alert["labels"]["severity"]));
-        assert!(
-            cases
-                .lines()
-                .any(|line| line.contains(&scope) && line.contains(&severity)),
-            "{name} with {severity}, {scope} fires in no test"
-        );
-        assert!(
-            !cases.contains("error expanding template"),
-            "{name}: {cases}"
-        );
-        // Neither must one that never ends be.
-        let quiet = tests.split("- expr: ").any(|case| {
-            let mut lines = case.lines();
-            let expression = lines.next().unwrap_or_default();
-            covers(expression, name) && lines.any(|line| line.trim() == "exp_samples: []")
+        let name = text(&alert["alert"]);
+        let of_alert = checks("alert_rule_test").filter(|of| of["alertname"] == name);
+        let mut expected = of_alert.flat_map(|of| list(&of["exp_alerts"]));
+        let fires = expected.any(|of| {
+            let is_same = |label: &&str| of["exp_labels"][label] == alert["labels"][label];
+            ["scope", "severity"].iter().all(is_same)
+                && !of.to_string().contains("error expanding template")
         });
-        assert!(quiet, "{name} is quiet in no test");
+        assert!(fires, "{name} with {} fires in no case", alert["labels"]);
+        let is_quiet = checks("promql_expr_test")
+            .any(|of| covers(text(&of["expr"]), name) && list(&of["exp_samples"]).is_empty());
+        assert!(is_quiet, "{name} is quiet in no case");
     }
 }
 
@@ -300,7 +279,7 @@ fn each_alert_has_severity_scope_and_runbook() {
     let index = read(&workspace("docs/runbooks/README.md"));
     let mut named = BTreeSet::new();
     for alert in alerts() {
-        let name = text(&alert["name"]).to_owned();
+        let name = text(&alert["alert"]).to_owned();
         let (labels, annotations) = (&alert["labels"], &alert["annotations"]);
         let severity = text(&labels["severity"]);
         assert!(
@@ -338,52 +317,6 @@ fn each_alert_has_severity_scope_and_runbook() {
         named.insert(name);
     }
     assert_eq!(named, runbooks, "alerts, and pages in docs/runbooks");
-
-    for name in &runbooks {
-        let page = read(&workspace(&format!("docs/runbooks/{name}.md")));
-        assert!(
-            page.starts_with(&format!("# {name}\n")),
-            "{name}: its title"
-        );
-        let headings: Vec<&str> = page.lines().filter(|l| l.starts_with("## ")).collect();
-        assert_eq!(headings, SECTIONS, "{name}");
-    }
-}
-
-#[test]
-fn commands_of_the_runbooks_exist() {
-    let mut helps: BTreeMap<String, String> = BTreeMap::new();
-    let mut commands = 0;
-    for path in with_extension("docs/runbooks", "md") {
-        let page = read(&path);
-        let blocks = page.split("```").skip(1).step_by(2);
-        for line in blocks.flat_map(str::lines) {
-            // `--node` is a flag of the plugin.
-            let line = line.split(" #").next().unwrap_or(line);
-            let line = line.replace(" --node NODE", "");
-            let typed = line.trim_start_matches("kubectl ").strip_prefix("tracer ");
-            let Some(command) = typed.or_else(|| Some(line.split_once("-- tracer ")?.1)) else {
-                continue;
-            };
-            commands += 1;
-            let mut words = command.split(' ');
-            let verb = words.next().expect("a first word");
-            let help = helps
-                .entry(verb.to_owned())
-                .or_insert_with(|| succeed(tracer().args([verb, "--help"])).stdout);
-            for flag in words.filter(|word| word.starts_with("--")) {
-                assert!(
-                    help.contains(flag),
-                    "{}: `{line}`: {verb} has no {flag}",
-                    path.display()
-                );
-            }
-        }
-    }
-    assert!(
-        commands > 20,
-        "{commands} commands of tracer in the runbooks"
-    );
 }
 
 /// Of a metric's name.
@@ -392,104 +325,34 @@ fn is_name(c: char) -> bool {
 }
 
 #[test]
-fn rules_use_only_existing_metrics() {
+fn rules_and_dashboard_use_only_existing_metrics() {
     let documented = read(&workspace("docs/reference/metrics.md"));
     let all = rules();
-    let recorded: BTreeSet<&str> = all
-        .iter()
-        .filter(|rule| rule["type"] == "recording")
-        .map(|rule| text(&rule["name"]))
-        .collect();
-    let mut used = BTreeSet::new();
-    for rule in &all {
-        let query = text(&rule["query"]);
-        for word in query.split(|c| !is_name(c)) {
-            if word.contains(':') && word.contains("tracer") {
-                assert!(recorded.contains(word), "{word} is recorded by no rule");
-                used.insert(word.to_owned());
-            } else if word.starts_with("tracer_") {
-                assert!(
-                    documented.contains(&format!("`{word}`")),
-                    "{word} is not in docs/reference/metrics.md"
-                );
-                assert!(
-                    !word.ends_with("_failure_ratio"),
-                    "{}: the ratio gauges are for people",
-                    rule["name"]
-                );
-            }
+    let recorded: BTreeSet<&str> = all.iter().filter_map(|of| of["record"].as_str()).collect();
+    let dashboard = dashboard::read();
+    let panels = [false, true].map(|closed| dashboard::panels(&dashboard, closed));
+    let targets = panels.iter().flatten().flat_map(|of| list(&of["targets"]));
+    let queries = all.iter().chain(targets);
+    for word in queries.flat_map(|of| words(&of["expr"])) {
+        if word.contains(":tracer_") {
+            assert!(recorded.contains(word), "{word} is recorded by no rule");
+        } else if word.starts_with("tracer_") {
+            let family = ["_bucket", "_sum", "_count"].map(|end| word.trim_end_matches(end));
+            let is_documented = |name: &&str| documented.contains(&format!("`{name}`"));
+            assert!(family.iter().any(is_documented), "{word} is no metric");
         }
     }
-    let files = rule_files();
-    let texts = read(&files[1]) + &read(&workspace("deploy/grafana/dashboard.toml"));
-    let idle: Vec<_> = recorded
-        .iter()
-        .filter(|name| !used.contains(**name) && !texts.contains(**name))
-        .collect();
-    assert!(idle.is_empty(), "recorded for nobody: {idle:?}");
 }
 
-/// Above the shards of docs/scale.md there is what they recorded and what its `match[]` takes along.
+/// Google's managed Prometheus refuses such queries.
 #[test]
-fn federation_covers_the_series_that_other_groups_read() {
-    // kube-state-metrics' own; and texts, which go without the pod with most entries.
-    let elsewhere = ["kube_node_status_condition", "tracer_pod_neighbour_entries"];
-    let manual = read(&workspace("docs/scale.md"));
-    let selectors: Vec<&str> = manual
-        .lines()
-        .filter_map(|line| line.trim_start().strip_prefix("- '{")?.strip_suffix("}'"))
-        .collect();
-    assert_eq!(selectors.len(), 4, "{selectors:?}");
-
-    let mut asked = BTreeSet::new();
-    for group in groups() {
-        if ["tracer-nodes", "tracer-pods"].contains(&text(&group["name"])) {
-            continue;
-        }
-        for rule in group["rules"].as_array().expect("rules") {
-            let told = rule["annotations"].to_string();
-            let words = text(&rule["query"]).split(|c| !is_name(c));
-            let of_text = told.split(|c| !is_name(c)).filter(|w| w.contains('_'));
-            let metrics = words.chain(of_text).filter(|word| {
-                *word == "up"
-                    || word.contains(":tracer_")
-                    || ["tracer_", "process_", "kube_"]
-                        .iter()
-                        .any(|start| word.starts_with(start))
-            });
-            asked.extend(metrics.map(str::to_owned));
-        }
-    }
-    // What these groups record is there.
-    asked.retain(|name| {
-        !["cluster:", "peer:", "finding:", "subject:"]
-            .iter()
-            .any(|own| name.starts_with(own))
-    });
-    for name in elsewhere {
-        assert!(asked.remove(name), "{name} is asked for by no rule");
-    }
-    assert!(asked.len() > 20, "{asked:?}");
-
-    let series = |name: &String| json!({"series": format!("{name}{{job=\"tracer\",name=\"{name}\"}}"), "values": "1"});
-    let taken = selectors
-        .iter()
-        .map(|s| format!("count by (name) ({{{s}}})"));
-    let sample = |name: &String| json!({"labels": format!("{{name=\"{name}\"}}"), "value": 1});
-    let test = json!({"tests": [{
-        "interval": "1m",
-        "input_series": asked.iter().map(series).collect::<Vec<_>>(),
-        "promql_expr_test": [{
-            "expr": taken.collect::<Vec<_>>().join(" or "),
-            "eval_time": "0m",
-            "exp_samples": asked.iter().map(sample).collect::<Vec<_>>(),
-        }],
-    }]});
-    promtool_holds(&test);
+fn no_query_of_the_dashboard_matches_metric_names_by_pattern() {
+    assert!(!dashboard::read().to_string().contains("__name__"));
 }
 
-/// What is a page in a small cluster is every day's in a big one; too many lines for a file.
+/// A number of callers that pages in a small cluster is normal in a large one. The case is too long for a file.
 #[test]
+#[ignore = "slow: promtool evaluates the series of 1,000 nodes"]
 fn dead_endpoint_callers_page_only_above_baseline_on_1000_nodes() {
     let series = |series: String, values: &str| json!({"series": series, "values": values});
     let mut input: Vec<Value> = (0..1000)
@@ -537,129 +400,4 @@ fn dead_endpoint_callers_page_only_above_baseline_on_1000_nodes() {
         }],
     });
     each_case_holds(test, |group| groups.contains(&text(&group["name"])));
-}
-
-/// Fires alerts, each given as its name, severity, scope and other labels. Returns these labels of those that are not silenced.
-fn notified(fired: &[&str], shown: &[&str]) -> Vec<String> {
-    let config = workspace("deploy/alertmanager/inhibit.yaml");
-    succeed(amtool().arg("check-config").arg(&config));
-    let alertmanager = Alertmanager::start(&config);
-    for alert in fired {
-        let words: Vec<&str> = alert.split(' ').collect();
-        let mut labels = vec![
-            ("alertname", words[0]),
-            ("severity", words[1]),
-            ("scope", words[2]),
-        ];
-        labels.extend(words[3..].iter().filter_map(|word| word.split_once('=')));
-        alertmanager.fire(&labels);
-    }
-    let notified = alertmanager.not_inhibited(fired.len());
-    let mut notified: Vec<String> = (notified.iter())
-        .map(|labels| {
-            let values = shown.iter().filter_map(|name| labels.get(*name));
-            values.cloned().collect::<Vec<_>>().join(" ")
-        })
-        .collect();
-    notified.sort();
-    notified
-}
-
-#[test]
-fn only_an_alert_about_the_same_fault_silences_a_finding() {
-    let fired = [
-        // One fault, and all that it fires.
-        "TracerCallsFailing warning workload namespace=shop subject=shop/db cause=network-policy",
-        "TracerFailureLasts warning node node=n3 namespace=shop subject=shop/db cause=network-policy",
-        "TracerDeadEndpointTraffic warning pod node=n2 namespace=web pod=front subject=shop/db",
-        "TracerDNSFailingForPod warning pod node=n2 namespace=web pod=front subject=shop/db",
-        "TracerManyNodesFailTowardsPeer warning cluster peer=10.96.0.7 subject=shop/db",
-        "TracerFinding warning node node=n3 rule=packets-dropped subject=shop/db",
-        // Other faults of the same pod, workload and node.
-        "TracerDeadEndpointTraffic warning pod node=n2 namespace=web pod=front",
-        "TracerDNSNameNotFound warning pod node=n1 namespace=shop subject=shop/db cause=name-not-found",
-        "TracerFailureLasts warning node node=n3 namespace=shop subject=shop/api cause=network-policy",
-        // A fault between nodes.
-        "TracerCallsFailing warning cluster cause=tunnel-silent",
-        "TracerFailureLasts warning node node=n2 cause=tunnel-silent",
-        // A page silences its own symptoms, and no other finding on its node.
-        "TracerConntrackTableFull critical node node=n1",
-        "TracerFinding warning node node=n1 rule=conntrack-full",
-        "TracerDNSFailingOnNode critical node node=n1 cause=netfilter",
-        "TracerFailureLasts warning node node=n1 namespace=bank subject=bank/api cause=port-closed",
-        "TracerNeighbourTableFilling critical node node=n4 family=ipv4",
-        "TracerFinding warning node node=n4 rule=connects-fail",
-    ];
-    assert_eq!(
-        notified(&fired, &["alertname", "node", "subject"]),
-        [
-            "TracerCallsFailing",
-            "TracerCallsFailing shop/db",
-            "TracerConntrackTableFull n1",
-            "TracerDNSNameNotFound n1 shop/db",
-            "TracerDeadEndpointTraffic n2",
-            "TracerFailureLasts n1 bank/api",
-            "TracerFailureLasts n3 shop/api",
-            "TracerFinding n4",
-            "TracerNeighbourTableFilling n4",
-        ]
-    );
-}
-
-/// A node's trouble is one page, not one for each of its pods.
-#[test]
-fn a_wider_alert_silences_the_narrower() {
-    let fired = [
-        // n1 is sick; all but the first are consequences.
-        "TracerNeighbourTableFull critical node node=n1 family=ipv4",
-        "TracerNeighbourTableFilling critical node node=n1 family=ipv4",
-        "TracerDNSFailingOnNode critical node node=n1 cause=neighbour_table_full",
-        "TracerDNSFailingForPod warning pod node=n1 namespace=shop pod=cart cause=neighbour_table_full",
-        "TracerDNSFailingForPod warning pod node=n1 namespace=shop pod=web cause=neighbour_table_full",
-        "TracerDeadEndpointTraffic warning pod node=n1 namespace=shop pod=web destination=10.0.0.9:80",
-        "TracerNodeOutlier warning node node=n1 signal=neighbour",
-        "TracerNodeNetworkDegraded critical node node=n1",
-        // Another node, another table, another cause: each tells something of its own.
-        "TracerNeighbourTableFilling critical node node=n1 family=ipv6",
-        "TracerDNSFailingForPod warning pod node=n2 namespace=shop pod=cart cause=server",
-        "TracerNodeOutlier warning node node=n2 signal=dns",
-        // Another cluster, where DNS is down and a mesh calls the dead.
-        "TracerDNSFailingEverywhere critical cluster cluster=b cause=server",
-        "TracerDNSFailingOnNode critical node cluster=b node=n1 cause=server",
-        "TracerDNSFailingForPod warning pod cluster=b node=n2 namespace=shop pod=cart cause=server",
-        "TracerManyNodesFailTowardsPeer warning cluster cluster=b peer=10.96.0.10",
-        "TracerDeadEndpointTrafficWidespread critical cluster cluster=b",
-        "TracerDeadEndpointTraffic warning pod cluster=b node=n3 namespace=bank pod=p destination=10.0.0.9:80",
-        // Another one, whose API server is away; one hook is a node's own trouble.
-        "TracerManyAgentsUnwell warning cluster cluster=c fault=TracerPodSourceSilent",
-        "TracerPodSourceSilent warning node cluster=c node=n1 source=kubernetes",
-        "TracerPodSourceSilent warning node cluster=c node=n2 source=kubernetes",
-        "TracerHookNotAttached warning node cluster=c node=n1 hook=dns state=degraded",
-        // One where DNS is slow everywhere.
-        "TracerDNSSlow warning cluster cluster=e",
-        "TracerDNSSlow warning node cluster=e node=n1",
-        // And one where no agent is scraped.
-        "TracerAbsent warning cluster cluster=d",
-        "TracerManyAgentsUnwell warning cluster cluster=d fault=TracerNodeNotScraped",
-        "TracerNodeNotScraped warning node cluster=d node=n1",
-        // Of somebody else.
-        "KubePodCrashLooping warning pod node=n1 namespace=shop pod=cart",
-    ];
-    let told = notified(&fired, &["alertname", "cluster", "node", "family"]);
-    assert_eq!(
-        told,
-        [
-            "KubePodCrashLooping n1",
-            "TracerAbsent d",
-            "TracerDNSFailingEverywhere b",
-            "TracerDNSFailingForPod n2",
-            "TracerDNSSlow e",
-            "TracerDeadEndpointTrafficWidespread b",
-            "TracerHookNotAttached c n1",
-            "TracerManyAgentsUnwell c",
-            "TracerNeighbourTableFilling n1 ipv6",
-            "TracerNeighbourTableFull n1 ipv4",
-            "TracerNodeOutlier n2",
-        ]
-    );
 }

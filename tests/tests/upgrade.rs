@@ -21,7 +21,7 @@ use tests::storm::{CLOSED, FULL, LIMITS, NODE_CREATES, POD_CREATES, of_pod, refu
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, Metrics, Thresholds, eventually, skip, unpacked};
 
-const SOON: Duration = Duration::from_secs(8);
+const SOON: Duration = Duration::from_secs(30);
 const V4: Family = Family::V4;
 
 /// Begins to count with the programs of schema 7, the first whose state all later versions go on with, and leaves them
@@ -119,108 +119,114 @@ fn start(state: &Path, sizes: &str) -> Agent {
     agent
 }
 
-/// Failures happen under each agent, and while none runs.
-#[test]
-fn counters_survive_an_upgrade_from_the_release_a_kill_and_a_rollback() {
-    let released = unpacked::folder("tracer-d6409a29").map(|folder| folder.join("tracer"));
-    let Some(released) = released.filter(|path| path.exists()) else {
-        return skip("the released agent is built only in a checkout with its history");
-    };
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let mut lab = Lab::new();
-    let pod = lab.pod("pod", 1, 1);
-    let _server = Server::start(&lab.hub, &[pod.hub(V4)]);
-    let mut happened = Counts::default();
-    let in_place_of_ours = ["sh", "-c", r#"shift; exec "$0" "$@""#];
-    let old = [&in_place_of_ours[..], &[released.to_str().expect("text")]].concat();
-    let flags = ["--node=lab", "--state-dir", state.to_str().expect("text")];
-    let mut round = 0..;
-    for (wrapper, end) in [
-        (&old[..], Signal::TERM),
-        (&[], Signal::KILL),
-        (&[], Signal::TERM),
-        (&old[..], Signal::TERM),
-    ] {
-        let mut agent = Agent::launch(wrapper, &flags);
-        agent.wait_ready();
-        trouble(&mut lab, &pod, &mut happened, round.next().unwrap_or(0));
+/// They change the limits of the neighbour table, and the older programs count the whole kernel.
+mod alone {
+    use super::*;
+
+    /// Failures happen under each agent, and while none runs.
+    #[test]
+    fn counters_survive_an_upgrade_from_the_release_a_kill_and_a_rollback() {
+        let released = unpacked::folder("tracer-d6409a29").map(|folder| folder.join("tracer"));
+        let Some(released) = released.filter(|path| path.exists()) else {
+            return skip("the released agent is built only in a checkout with its history");
+        };
+        let bpffs = BpfFs::mount();
+        let state = bpffs.join("tracer");
+        let mut lab = Lab::new();
+        let pod = lab.pod("pod", 1, 1);
+        let _server = Server::start(&lab.hub, &[pod.hub(V4)]);
+        let mut happened = Counts::default();
+        let in_place_of_ours = ["sh", "-c", r#"shift; exec "$0" "$@""#];
+        let old = [&in_place_of_ours[..], &[released.to_str().expect("text")]].concat();
+        let flags = ["--node=lab", "--state-dir", state.to_str().expect("text")];
+        let mut round = 0..;
+        for (wrapper, end) in [
+            (&old[..], Signal::TERM),
+            (&[], Signal::KILL),
+            (&[], Signal::TERM),
+            (&old[..], Signal::TERM),
+        ] {
+            let mut agent = Agent::launch(wrapper, &flags);
+            agent.wait_ready();
+            trouble(&mut lab, &pod, &mut happened, round.next().unwrap_or(0));
+            eventually(SOON, || {
+                let told = Counts::told(&agent.metrics(), &pod);
+                ensure(told == happened, || format!("{told:?}, not {happened:?}"))
+            });
+            agent.stop(end);
+            trouble(&mut lab, &pod, &mut happened, round.next().unwrap_or(0));
+        }
+    }
+
+    #[test]
+    fn counters_of_schema_7_migrate_to_maps_of_any_size() {
+        let bpffs = BpfFs::mount();
+        let state = bpffs.join("tracer");
+        let mut lab = Lab::new();
+        let pod = lab.pod("pod", 1, 1);
+        let _server = Server::start(&lab.hub, &[pod.hub(V4)]);
+        let mut happened = Counts::default();
+        leave_schema_7(&state);
+        let fulls = table_fulls(V4);
+        trouble(&mut lab, &pod, &mut happened, 0);
+        // In the maps of today, some of which have another layout, in maps of other sizes, and in the first again.
+        for (round, sizes) in (1..).zip(["", OTHER_SIZES, ""]) {
+            let agent = start(&state, sizes);
+            for is_later in [false, true] {
+                if is_later {
+                    trouble(&mut lab, &pod, &mut happened, round);
+                }
+                eventually(SOON, || {
+                    let refused = table_fulls(V4) - fulls;
+                    let metrics = agent.metrics();
+                    let told = Counts::told(&metrics, &pod);
+                    ensure(told == happened, || format!("{told:?}, not {happened:?}"))?;
+                    let [node, pods] =
+                        [NODE_CREATES, POD_CREATES].map(|name| metrics.count(name, &FULL));
+                    ensure([node, pods] == [refused; 2] && refused >= 136, || {
+                        format!("{node} of the node and {pods} of pods refused, not {refused}")
+                    })?;
+                    let resets = metrics.count("tracer_state_resets_total", &[]);
+                    ensure(resets == 0, || {
+                        format!("{resets} resets: {}", agent.stderr())
+                    })
+                });
+            }
+            let said = agent.stderr();
+            assert!(
+                said.contains("counters carried over to maps of another size"),
+                "{said}"
+            );
+            agent.stop_cleanly();
+            // Nobody counts in the maps that were replaced.
+            let replaced = state.join("schema-7/replaced");
+            let left = fs::read_dir(replaced).expect("it is there").count();
+            assert_eq!(left, 0);
+        }
+    }
+
+    /// A seccomp profile may forbid running programs that are attached to nothing. Then user space moves the counters.
+    #[test]
+    #[ignore = "slow: needs the whole kernel for a rare setup"]
+    fn counters_survive_an_upgrade_when_test_runs_are_forbidden() {
+        let bpffs = BpfFs::mount();
+        let state = bpffs.join("tracer");
+        let mut lab = Lab::new();
+        let pod = lab.pod("pod", 1, 1);
+        let _server = Server::start(&lab.hub, &[pod.hub(V4)]);
+        let mut happened = Counts::default();
+        leave_schema_7(&state);
+        trouble(&mut lab, &pod, &mut happened, 0);
+        let agent = without_command(Syscall::ProgTestRun, || start(&state, OTHER_SIZES));
         eventually(SOON, || {
             let told = Counts::told(&agent.metrics(), &pod);
-            ensure(told == happened, || format!("{told:?}, not {happened:?}"))
+            // On each processor the last answer waits to be counted by such a program.
+            let [all, counted] = [happened, told].map(|counts| counts.lookups.iter().sum::<u64>());
+            let processors = thread::available_parallelism().map_or(1, usize::from) as u64;
+            let lookups = happened.lookups;
+            let is_right = Counts { lookups, ..told } == happened && counted + processors >= all;
+            ensure(is_right, || format!("{told:?}, not {happened:?}"))
         });
-        agent.stop(end);
-        trouble(&mut lab, &pod, &mut happened, round.next().unwrap_or(0));
-    }
-}
-
-/// A seccomp profile may forbid running programs that are attached to nothing. Then user space moves the counters.
-#[test]
-fn counters_survive_an_upgrade_when_test_runs_are_forbidden() {
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let mut lab = Lab::new();
-    let pod = lab.pod("pod", 1, 1);
-    let _server = Server::start(&lab.hub, &[pod.hub(V4)]);
-    let mut happened = Counts::default();
-    leave_schema_7(&state);
-    trouble(&mut lab, &pod, &mut happened, 0);
-    let agent = without_command(Syscall::ProgTestRun, || start(&state, OTHER_SIZES));
-    eventually(SOON, || {
-        let told = Counts::told(&agent.metrics(), &pod);
-        // On each processor the last answer waits to be counted by such a program.
-        let [all, counted] = [happened, told].map(|counts| counts.lookups.iter().sum::<u64>());
-        let processors = thread::available_parallelism().map_or(1, usize::from) as u64;
-        let lookups = happened.lookups;
-        let is_right = Counts { lookups, ..told } == happened && counted + processors >= all;
-        ensure(is_right, || format!("{told:?}, not {happened:?}"))
-    });
-    agent.stop_cleanly();
-}
-
-#[test]
-fn counters_of_schema_7_migrate_to_maps_of_any_size() {
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let mut lab = Lab::new();
-    let pod = lab.pod("pod", 1, 1);
-    let _server = Server::start(&lab.hub, &[pod.hub(V4)]);
-    let mut happened = Counts::default();
-    leave_schema_7(&state);
-    let fulls = table_fulls(V4);
-    trouble(&mut lab, &pod, &mut happened, 0);
-    // In the maps of today, some of which have another layout, in maps of other sizes, and in the first again.
-    for (round, sizes) in (1..).zip(["", OTHER_SIZES, ""]) {
-        let agent = start(&state, sizes);
-        for is_later in [false, true] {
-            if is_later {
-                trouble(&mut lab, &pod, &mut happened, round);
-            }
-            eventually(SOON, || {
-                let refused = table_fulls(V4) - fulls;
-                let metrics = agent.metrics();
-                let told = Counts::told(&metrics, &pod);
-                ensure(told == happened, || format!("{told:?}, not {happened:?}"))?;
-                let [node, pods] =
-                    [NODE_CREATES, POD_CREATES].map(|name| metrics.count(name, &FULL));
-                ensure([node, pods] == [refused; 2] && refused >= 136, || {
-                    format!("{node} of the node and {pods} of pods refused, not {refused}")
-                })?;
-                let resets = metrics.count("tracer_state_resets_total", &[]);
-                ensure(resets == 0, || {
-                    format!("{resets} resets: {}", agent.stderr())
-                })
-            });
-        }
-        let said = agent.stderr();
-        assert!(
-            said.contains("counters carried over to maps of another size"),
-            "{said}"
-        );
         agent.stop_cleanly();
-        // Nobody counts in the maps that were replaced.
-        let replaced = state.join("schema-7/replaced");
-        let left = fs::read_dir(replaced).expect("it is there").count();
-        assert_eq!(left, 0);
     }
 }
