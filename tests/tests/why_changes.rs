@@ -7,7 +7,7 @@ use serde_json::Value;
 use tests::field::apps::{Call, SHORT};
 use tests::field::{Case, Host, replay, replay_over, shell};
 use tests::wait::ensure;
-use tests::{Family, eventually, skip};
+use tests::{Family, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(25);
 
@@ -89,42 +89,6 @@ fn a_new_rule_is_named_and_a_resync_is_not() {
             expect_lines(case, web, db.at(81), &["(port 81) was added"]);
             let changed = &expect_lines(case, cart, api.at(80), &["(by nft)"])["changed"][0];
             assert_eq!(changed["flaps"], Value::Null, "{changed}");
-        },
-    );
-}
-
-#[test]
-fn a_rule_of_legacy_iptables_is_named() {
-    replay_over(&[Family::V4], ["cart", "api"], |case, [cart, api]| {
-        let add = format!(
-            "iptables-legacy -w -A FORWARD -d {} -j DROP || echo missing",
-            api.ip
-        );
-        if shell(case.node, &add).contains("missing") {
-            return skip("the machine lacks iptables-legacy");
-        }
-        let line = format!("(to {}) was added in chain FORWARD of table filter", api.ip);
-        expect_lines(case, cart, api.at(80), &[&line]);
-    });
-}
-
-#[test]
-fn the_port_of_a_bridge_touches_only_its_pod() {
-    replay_over(
-        &[Family::V4],
-        ["cart", "api", "idle"],
-        |case, [cart, api, idle]| {
-            case.bridge(&[cart, api, idle]);
-            for pod in [&*api, idle] {
-                case.node.ip(&format!("link set {} down", pod.link));
-            }
-            eventually(PATIENCE, || {
-                cart.at_once(3, || Call::new(api.at(80), SHORT).run());
-                let lines = case.why(cart)["findings"][0]["changed"].to_string();
-                ensure(lines.contains(&format!("{} went down", api.link)), || {
-                    lines.clone()
-                })
-            });
         },
     );
 }

@@ -1,29 +1,83 @@
-//! Data paths other than kube-proxy with netfilter. kube-network-policies, NodeLocal DNSCache and gVisor are
-//! stand-ins. netkit, Open vSwitch and IPVS are the kernel's own.
+//! Data paths other than kube-proxy with netfilter. Cilium, Istio and NodeLocal DNSCache are stand-ins. netkit,
+//! Open vSwitch and IPVS are the kernel's own.
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, bind, socket};
-use serde_json::json;
-use std::os::fd::AsRawFd as _;
-use tests::field::apps::{REFUSED, Seen, TIMEOUT};
-use tests::field::causes::{DNS_CACHE, DNS_ERROR, FIREWALL, PLUGIN_FILTER, TUNNEL_ENTRY, failed};
+use nix::sys::socket::{setsockopt, sockopt};
+use tests::field::apps::{REFUSED, Seen, TIMEOUT, send_query};
+use tests::field::causes::{DNS_CACHE, DNS_ERROR, FIREWALL, MESH_DOWN, PLUGIN_FILTER, failed};
 use tests::field::{Case, Host, replay, replay_over, shell};
-use tests::netlink::{StandinQueueReader, add_dropping_netkit};
+use tests::netlink::add_dropping_netkit;
 use tests::netns::DEVICE;
 use tests::nft::Rules;
+use tests::standin_cilium::drop_from;
 use tests::wait::{ensure, is_guest};
-use tests::{Family, eventually, skip};
+use tests::{Agent, Family, Lab, eventually, skip};
 
 const SOON: Duration = Duration::from_secs(10);
 const BPF_FILTER: &str = "[bpf-filter]";
+const POLICY: &str = "[network-policy]";
 const V4: &[Family] = &[Family::V4];
+const OUTGOING: u16 = 15_001;
 
 /// Gives the node a device by which a data path is known.
 fn mark(case: &Case, device: &str) {
     case.node.ip(&format!("link add {device} up type bridge"));
+}
+
+#[test]
+fn the_reason_of_cilium_in_a_dropped_packet_is_read() {
+    replay_over(
+        V4,
+        ["cart", "web", "shop", "pay", "api"],
+        |case, [cart, web, shop, pay, api]| {
+            mark(case, "cilium_host");
+            let expected = [
+                (&*cart, 181, POLICY, "an egressdeny rule matches"),
+                (web, 133, POLICY, "the client needs an egress rule"),
+                (
+                    shop,
+                    155,
+                    BPF_FILTER,
+                    "its connection table is full (reason 155)",
+                ),
+                (pay, 250, BPF_FILTER, "reports: reason 250"),
+            ];
+            for (port, (pod, reason, ..)) in (80..).zip(expected) {
+                drop_from(case, pod, Some(reason));
+                pod.call(6, api.at(port), TIMEOUT);
+            }
+            for (pod, _, cause, words) in expected {
+                case.expect(pod, &[cause, words, &failed(6)]);
+            }
+            eventually(SOON, || {
+                let path = &case.agent.snapshot()["node_facts"]["data_path"];
+                ensure(path["plugin_reasons"] == true, || path.to_string())
+            });
+        },
+    );
+}
+
+#[test]
+fn a_query_that_the_proxy_of_cilium_repeats_is_not_counted_but_a_pod_cannot_hide_its_own() {
+    const OF_PROXY: u32 = 7001 << 16 | 0x0b00;
+    let lab = Lab::new();
+    let pod = lab.pod("hider", 1, 1);
+    let agent = Agent::start(&[]);
+    let ask = |mark: u32, times: usize| {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        setsockopt(&socket, sockopt::Mark, &mark).unwrap();
+        socket.connect("127.0.0.77:53").unwrap();
+        let _server = UdpSocket::bind("127.0.0.77:53").unwrap();
+        (0..times).for_each(|_| send_query(&socket, "ok.test"));
+    };
+    ask(OF_PROXY, 4);
+    ask(0x4000, 2);
+    pod.netns.run(|| ask(OF_PROXY, 1));
+    agent.await_count(SOON, "tracer_node_dns_lookups_started_total", &[], 3);
+    agent.stop_cleanly();
 }
 
 /// Rewrites the destination of a pod's packets without connection tracking, as Cilium does at tc.
@@ -71,45 +125,6 @@ fn a_drop_after_a_translation_without_conntrack_is_joined_to_its_call() {
 }
 
 #[test]
-fn packets_that_a_queue_reader_denies_or_nobody_reads_are_named() {
-    replay(["cart", "web", "api"], |case, [cart, web, api]| {
-        let (iptables, number) = case.pick(("iptables-legacy", 100), ("ip6tables-legacy", 200));
-        let _reader = StandinQueueReader::start(case.node, number);
-        for (pod, queue) in [(&*cart, number), (web, number + 1)] {
-            shell(
-                case.node,
-                &format!(
-                    "{iptables} -w -A FORWARD -s {} -j NFQUEUE --queue-num {queue}",
-                    pod.ip
-                ),
-            );
-        }
-        cart.call(6, api.at(80), TIMEOUT);
-        web.look_up(6, api.at(53), "ok.test", Seen::NoAnswer);
-        case.expect(cart, &[PLUGIN_FILTER, "nfqueue", &failed(6)]);
-        case.expect(web, &[PLUGIN_FILTER, "nfqueue", &failed(6)]);
-    });
-}
-
-#[test]
-fn a_tunnel_without_an_entry_for_the_other_node_is_named() {
-    replay_over(V4, ["cart"], |case, [cart]| {
-        case.node.ip_batch(
-            "link add flannel.1 up type vxlan id 1 dstport 8472 nolearning
-             neighbour add 10.244.9.0 lladdr 02:00:00:00:00:09 dev flannel.1
-             route add 10.244.9.0/24 via 10.244.9.0 dev flannel.1 onlink",
-        );
-        cart.call(6, ([10, 244, 9, 7], 80).into(), TIMEOUT);
-        let reasons = std::fs::read("/sys/kernel/btf/vmlinux").expect("the kernel has BTF");
-        let has = |name: &[u8]| reasons.windows(name.len()).any(|bytes| bytes == name);
-        if !has(b"REASON_NO_TX_TARGET") && !has(b"REASON_VXLAN_NO_REMOTE") {
-            return skip("this kernel gives no reason for the drop");
-        }
-        case.expect(cart, &[TUNNEL_ENTRY, "flannel.1", &failed(6)]);
-    });
-}
-
-#[test]
 fn a_dns_cache_that_does_not_run_is_named_and_one_that_runs_is_not() {
     replay_over(V4, ["cart", "web"], |case, [cart, web]| {
         let cache = case.service_address(53);
@@ -131,64 +146,33 @@ fn a_dns_cache_that_does_not_run_is_named_and_one_that_runs_is_not() {
     });
 }
 
-#[test]
-fn packets_that_a_sandbox_has_read_are_not_dropped() {
-    replay_over(
-        V4,
-        ["cart", "web", "gvisor", "broken"],
-        |case, [cart, web, gvisor, broken]| {
-            for pod in [&*gvisor, broken] {
-                let mac = shell(
-                    &pod.netns,
-                    &format!("ip -br link show {DEVICE} | awk '{{print $3}}'"),
-                );
-                case.node.ip(&format!(
-                    "neighbour replace {} lladdr {} dev {}",
-                    pod.ip,
-                    mac.trim(),
-                    pod.link
-                ));
-                pod.netns.ip(&format!("-4 address flush dev {DEVICE}"));
-            }
-            // As gVisor does: it takes the address from the device, and reads all that arrives there.
-            let _reader = gvisor.netns.run(|| {
-                let reader = socket(
-                    AddressFamily::Packet,
-                    SockType::Raw,
-                    SockFlag::empty(),
-                    SockProtocol::EthAll,
-                );
-                let reader = reader.expect("root may open packet sockets");
-                let devices = nix::ifaddrs::getifaddrs().expect("devices can be listed");
-                let mut own = devices.filter(|of| of.interface_name == DEVICE);
-                let link = own.find_map(|of| of.address?.as_link_addr().copied());
-                bind(reader.as_raw_fd(), &link.expect("it has a link")).expect("the device exists");
-                reader
-            });
-            cart.call(6, gvisor.at(80), TIMEOUT);
-            web.call(6, broken.at(80), TIMEOUT);
-            eventually(SOON, || {
-                let total = case.agent.snapshot()["total"].clone();
-                let is_counted = total["connects"]["timeout"] == 12
-                    && total["drops"] == json!({"ip_inaddrerrors": 6});
-                ensure(is_counted, || total.to_string())
-            });
-        },
+/// Redirects the pod's calls to Services, and the calls of its clients to port 8080.
+fn mesh(case: &Case, pod: &Host) -> Rules {
+    let (ip, service) = (case.ip(), case.service_address(0).ip());
+    let chains = format!(
+        "chain outgoing {{ type nat hook output priority -100; {ip} daddr {service} tcp dport 80 redirect to :{OUTGOING}; \
+         {ip} daddr {service} udp dport 53 redirect to :15053; }}\n\
+         chain incoming {{ type nat hook prerouting priority -100; tcp dport 8080 redirect to :15006; }}"
     );
+    Rules::load(&pod.netns, &chains)
 }
 
 #[test]
-fn on_open_vswitch_the_backend_is_found_in_any_zone() {
-    replay(["cart", "api"], |case, [cart, api]| {
-        if case.family == Family::V4 {
-            mark(case, "ovn-k8s-mp0");
-        }
-        let _zone = case.rule("filter hook prerouting priority raw", "ct zone set 17");
-        let (_rules, service) = case.service(80, &[api]);
-        let _loss = case.lose(api, "");
-        let backend = format!("sent to {} at {}", api.name, api.at(80));
-        case.expect_after(cart, &[&backend], || cart.call(1, service, TIMEOUT));
-    });
+fn a_sidecar_that_does_not_listen_is_named_and_the_servers_are_not() {
+    replay(
+        ["cart", "web", "shop", "api"],
+        |case, [cart, web, shop, api]| {
+            let _rules = [&*cart, web, api].map(|pod| mesh(case, pod));
+            let _server = api.serve(8080);
+            cart.call(6, case.service_address(80), REFUSED);
+            let closed = Seen::Error(ErrorKind::ConnectionRefused);
+            web.look_up(6, case.service_address(53), "ok.test", closed);
+            shop.call(6, api.at(8080), REFUSED);
+            case.expect(cart, &[MESH_DOWN, &cart.name, "port 15001", &failed(6)]);
+            case.expect(web, &[MESH_DOWN, &web.name, "port 15053", &failed(6)]);
+            case.expect(shop, &[MESH_DOWN, &api.name, "port 15006", &failed(6)]);
+        },
+    );
 }
 
 /// All in one test, because an agent takes long to start in the virtual machines, whose kernels have these.

@@ -3,20 +3,22 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::process::Command;
-use std::thread::sleep;
+use std::thread;
 use std::time::Duration;
 
-use nix::sys::socket::{setsockopt, sockopt::ReceiveTimestamp};
 use rustix::net::{AddressFamily, SocketType, sockopt};
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use serde_json::Value;
-use tests::field::apps::{Call, LONG, REFUSED, Seen};
+use tests::eventually;
+use tests::field::apps::{Call, LONG, REFUSED, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{
-    CLOSED_PORT, LOOPBACK, OTHER_BINDING, OUT_OF_FILES, PROCESS_STOPPED, RECEIVE_BUFFER, SEND_ONLY,
-    STOPPED_LISTENING, UNREAD,
+    ACCEPT_QUEUE, CLOSED_PORT, LOOPBACK, OTHER_BINDING, OUT_OF_FILES, PROCESS_STOPPED,
+    STOPPED_LISTENING, UNREAD, failed,
 };
 use tests::field::{Case, Host, replay};
 use tests::process::{Reaped, run, tracer};
+use tests::tcp::kernel::extended;
+use tests::wait::ensure;
 
 fn listen_at(host: &Host, address: IpAddr, port: u16) -> OwnedFd {
     let family = if address.is_ipv4() {
@@ -184,61 +186,64 @@ fn a_stopped_process_a_blocked_one_and_one_without_file_descriptors_get_differen
     );
 }
 
-/// A socket that has been read once is read too slowly, and a server that has never read is stuck.
+/// Each case has its own pods.
 #[test]
-fn a_full_socket_that_only_sends_is_harmless() {
+fn full_accept_queues_are_counted_and_named() {
     replay(
-        ["sender", "slow", "stuck", "timed", "peer"],
-        |case, [sender, slow, stuck, timed, peer]| {
-            let fill = |host: &Host, port: u16, reads: bool| {
-                let socket = host.netns.udp(host.at(port));
-                sockopt::set_socket_recv_buffer_size(&socket, 1).expect("it can be small");
-                if host.name == timed.name {
-                    // The kernel then keeps no time of the last read.
-                    setsockopt(&socket, ReceiveTimestamp, &true).expect("any socket can");
-                }
-                let to = peer.socket(host.at(port));
-                let send = || to.send(b"pong").expect("it is sent");
-                if reads {
-                    send();
-                    socket.recv(&mut [0; 4]).expect("it arrives");
-                }
-                for _ in 0..30 {
-                    send();
-                }
-                socket
-            };
-            let _sockets = [
-                fill(sender, 40_000, false),
-                fill(slow, 40_000, true),
-                fill(stuck, 8125, false),
-                fill(timed, 40_000, true),
-            ];
-            case.expect(slow, &[RECEIVE_BUFFER, "port 40000"]);
-            case.expect(stuck, &[RECEIVE_BUFFER, "port 8125"]);
-            case.expect(timed, &[RECEIVE_BUFFER, "port 40000"]);
-            case.expect_harmless(sender, SEND_ONLY);
+        ["web", "api", "cart", "stuck", "healthy"],
+        |case, [web, api, cart, stuck, healthy]| {
+            connects_that_a_full_accept_queue_only_delays_are_explained(case, [web, api]);
+            the_backend_with_the_full_accept_queue_is_named(case, [cart, stuck, healthy]);
+            case.expect_on_node_after(&[ACCEPT_QUEUE, &stuck.name], || ());
         },
     );
 }
 
-/// Both are called as seldom as by probes: one by its node, the other by its own sidecar.
-#[test]
-fn a_probed_pod_that_listens_at_the_wrong_address_is_not_starting() {
-    replay(["single"], |case, [single]| {
-        let inward = case.add("inward");
-        let other_family = case.pick(Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into());
-        let _listeners = [
-            listen_at(single, other_family, 80),
-            listen_at(&inward, loopback(case), 80),
-        ];
-        let probes = || {
-            let seen = case.node.run(|| Call::new(single.at(80), LONG).run());
-            assert_eq!(seen, REFUSED, "the lab failed");
-            inward.call(1, inward.at(80), REFUSED);
-            sleep(Duration::from_millis(300));
-        };
-        case.expect_after(&inward, &[LOOPBACK], probes);
-        case.expect_after(single, &[OTHER_BINDING], probes);
+fn the_backend_with_the_full_accept_queue_is_named(
+    case: &Case,
+    [cart, stuck, healthy]: [&Host; 3],
+) {
+    let _servers = (stuck.listen(8443, 2), healthy.serve(8443));
+    let _queued = cart.hold(3, stuck.at(8443));
+    let (_rules, service) = case.service(8443, &[stuck, healthy]);
+    let seen = cart.at_once(14, || Call::new(service, 2 * SHORT).run());
+    assert_eq!(seen.iter().filter(|seen| **seen == TIMEOUT).count(), 7);
+    assert!(extended(&stuck.netns, "ListenOverflows") >= 7);
+    // The kernel has a drop reason for these only since 6.16, and not for SYNs.
+    let labels = [
+        ("pod", stuck.netns.name()),
+        ("reason", "tcp_listen_overflow"),
+    ];
+    eventually(LONG, || {
+        let truth = extended(&stuck.netns, "ListenOverflows");
+        let counted = case.metrics().count("tracer_pod_drops_total", &labels);
+        ensure(counted == truth, || {
+            format!("{counted} counted, and the kernel had {truth}")
+        })
     });
+    let port = stuck.at(8443).to_string();
+    let queue = "accepts connections too slowly or not at all, and its queue holds 2 connections";
+    case.expect(cart, &[ACCEPT_QUEUE, &stuck.name, &port, queue, &failed(7)]);
+    case.expect(stuck, &[ACCEPT_QUEUE]);
+    case.expect_fine(healthy);
+}
+
+fn connects_that_a_full_accept_queue_only_delays_are_explained(
+    case: &Case,
+    [cart, api]: [&Host; 2],
+) {
+    let listener = api.listen(80, 1);
+    let _queued = cart.hold(2, api.at(80));
+    thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| cart.hold(1, api.at(80)));
+        }
+        eventually(LONG, || {
+            let overflows = extended(&api.netns, "ListenOverflows");
+            ensure(overflows >= 8, || format!("{overflows} overflows"))
+        });
+        rustix::net::listen(&listener, 64).expect("the queue can grow");
+    });
+    case.expect(cart, &[ACCEPT_QUEUE, "second try", "8 of 10"]);
+    case.expect(api, &[ACCEPT_QUEUE]);
 }

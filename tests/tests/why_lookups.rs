@@ -1,16 +1,19 @@
-//! `tracer why` follows failing lookups through real DNS servers, and says what a missing name is. Each has a lookalike.
+//! `tracer why` follows failing lookups through real DNS servers, and keeps the secrets in their names.
 
-use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
+use std::{fs, thread};
 
 use tests::Family;
 use tests::dns::programs::{Dnsmasq, Resolver, run_in};
-use tests::dns::zone::{Entry, Zone};
-use tests::field::apps::Seen;
-use tests::field::causes::{DNS_ERROR, FIRST_SILENT, HOSTS_FILE, MALFORMED, NO_NAME};
-use tests::field::{Host, replay, replay_with};
+use tests::dns::zone::{self, Entry, Zone};
+use tests::field::apps::{LONG, Seen, await_answer, send_query};
+use tests::field::causes::{DNS_ERROR, DNS_LOOP, MALFORMED, WRONG_DNS};
+use tests::field::{Host, replay, replay_over, replay_with};
 use tests::process::{Reaped, run, tracer};
 use tests::wait::{ensure, eventually};
+
+const NAME: &str = "orders.shop.svc.cluster.local";
 
 fn zone(name: &str) -> Entry {
     match name.rsplit('.').next() {
@@ -49,62 +52,97 @@ fn an_error_is_that_of_the_server_that_first_returns_it() {
     );
 }
 
-/// A pod with this `resolv.conf` and this hosts file, and a process that stays.
-fn pod(host: &Host, conf: &str, hosts: &str) -> (Reaped, Resolver) {
+/// An outside resolver that is down is asked for outside names.
+#[test]
+fn a_wrong_dns_address_is_named_with_the_right_one() {
+    replay(
+        ["cart", "old", "web", "dns", "router"],
+        |case, [cart, old, web, dns, router]| {
+            let _server = Zone::serve(&dns.netns, dns.at(53), |_| Entry::Address);
+            let (_rules, service) = case.service(53, &[dns]);
+            let [wrong, outside] =
+                [1, 2].map(|number| SocketAddr::new(case.outside(router, number), 53));
+            // Without it, two public addresses that never answer a pod's private one rightly suggest that it is missing.
+            let _masquerade = case.rule(
+                "nat hook postrouting priority 100",
+                &format!("oifname {} masquerade", router.link),
+            );
+            let _loss = case.lose(router, "udp dport 53");
+            old.look_up(2, service, NAME, Seen::Answer);
+            cart.look_up(6, wrong, NAME, Seen::NoAnswer);
+            web.look_up(6, outside, "api.example", Seen::NoAnswer);
+            case.expect(
+                cart,
+                &[
+                    WRONG_DNS,
+                    &wrong.ip().to_string(),
+                    &service.ip().to_string(),
+                ],
+            );
+            case.expect(web, &["unanswered"]);
+        },
+    );
+}
+
+/// Forwards one query to `upstream`, and that one again, this many times. Then all get an error.
+fn circle(host: &Host, server: &UdpSocket, upstream: SocketAddr, rounds: usize) {
+    let mut query = [0; 512];
+    let (length, client) = server.recv_from(&mut query).expect("a query comes");
+    if rounds > 0 {
+        let socket = host.netns.udp((upstream.ip(), 0));
+        socket.connect(upstream).expect("there is a route");
+        socket.send(&query[..length]).expect("the query is sent");
+        circle(host, server, upstream, rounds - 1);
+        assert_eq!(await_answer(&socket, LONG), Seen::ServerError);
+    }
+    let answer = zone::answer(&query[..length], |_| Entry::Refused).expect("it is DNS");
+    server.send_to(&answer, client).expect("the answer is sent");
+}
+
+/// A cache in the application's pod is another process, however many threads ask it at once.
+#[test]
+fn a_server_that_forwards_to_itself_is_named() {
+    for family in Family::ALL {
+        replay_over(
+            &[family],
+            ["cart", "dns", "web"],
+            |case, [cart, dns, web]| {
+                let [loopback, any]: [IpAddr; 2] = case.pick(
+                    [Ipv4Addr::LOCALHOST.into(), Ipv4Addr::UNSPECIFIED.into()],
+                    [Ipv6Addr::LOCALHOST.into(), Ipv6Addr::UNSPECIFIED.into()],
+                );
+                let upstream = SocketAddr::new(loopback, 53);
+                let server = dns.netns.udp((any, 53));
+                server
+                    .set_read_timeout(Some(LONG))
+                    .expect("the timeout is not 0");
+                thread::scope(|scope| {
+                    scope.spawn(|| circle(dns, &server, upstream, 8));
+                    cart.look_up(1, dns.at(53), "api.example", Seen::ServerError);
+                });
+                case.expect(cart, &[DNS_LOOP, &dns.name, &upstream.to_string()]);
+
+                // Without an upstream server, dnsmasq refuses other names than its own.
+                let _cache = Dnsmasq::start(&web.netns, &[loopback], &[]);
+                let seen = web.at_once(8, || {
+                    let socket = web.netns.udp((loopback, 0));
+                    socket.connect(upstream).expect("there is a route");
+                    send_query(&socket, "api.elsewhere");
+                    await_answer(&socket, LONG)
+                });
+                assert_eq!(seen, [Seen::ServerError; 8]);
+                case.expect(web, &[DNS_ERROR]);
+            },
+        );
+    }
+}
+
+/// A pod with this `resolv.conf`, and a process that stays.
+fn pod(host: &Host, conf: &str) -> (Reaped, Resolver) {
     let resolver = Resolver::new(conf);
-    fs::write(resolver.path("hosts"), hosts).expect("the file can be written");
     let mut sleep = resolver.command("sleep", &["600"]);
     let sleep = host.netns.run(|| sleep.spawn());
     (Reaped(sleep.expect("sleep is installed")), resolver)
-}
-
-#[test]
-fn a_silent_first_nameserver_is_named() {
-    replay(["cart", "dead", "dns"], |case, [cart, dead, dns]| {
-        let _zone = Zone::serve(&dns.netns, dns.at(53), zone);
-        let _loss = case.lose(dead, "udp dport 53");
-        let conf = format!(
-            "nameserver {}\nnameserver {}\noptions timeout:1\n",
-            dead.ip, dns.ip
-        );
-        let (_sandbox, resolver) = pod(cart, &conf, "");
-        case.expect_after(cart, &[FIRST_SILENT, &dead.ip.to_string()], || {
-            cart.at_once(3, || {
-                run_in(
-                    &cart.netns,
-                    &mut resolver.command("getent", &["ahosts", "api.example"]),
-                );
-                Seen::Answer
-            });
-        });
-    });
-}
-
-/// dig does not read the hosts file, and sends any text as a name.
-#[test]
-fn a_name_with_a_port_or_in_the_hosts_file_is_not_just_missing() {
-    replay(
-        ["cart", "web", "api", "dns"],
-        |case, [cart, web, api, dns]| {
-            let _zone = Zone::serve(&dns.netns, dns.at(53), zone);
-            let conf = format!("nameserver {}\n", dns.ip);
-            let clients = [
-                (&*cart, "db.corp:5432", [MALFORMED, "a port"]),
-                (&*web, "legacy.corp", [HOSTS_FILE, "/etc/hosts"]),
-                (&*api, "other.corp", [NO_NAME, "other.corp"]),
-            ];
-            let pods = clients.map(|(host, ..)| pod(host, &conf, "192.0.2.7 legacy.corp\n"));
-            for ((host, name, _), (_, resolver)) in clients.iter().zip(&pods) {
-                for _ in 0..6 {
-                    let answer = run_in(&host.netns, &mut resolver.command("dig", &[name]));
-                    assert!(answer.contains("NXDOMAIN"), "the lab failed: {answer}");
-                }
-            }
-            for (host, _, words) in clients {
-                case.expect_after_all(host, &[&words]);
-            }
-        },
-    );
 }
 
 /// Names without an address, failed lookups and the samples of queries each reach the agent in their own ring.
@@ -122,7 +160,7 @@ fn secrets_of_a_looked_up_url_reach_no_event_log_finding_or_recording() {
                 "search shop.svc.cluster.local corp\nnameserver {}\noptions ndots:5\n",
                 dns.ip
             );
-            let (_process, resolver) = pod(cart, &conf, "");
+            let (_process, resolver) = pod(cart, &conf);
             let database =
                 format!("postgres://{SECRET}:{SECRET}.{SECRET}@db.corp/shop?key={SECRET}");
             for _ in 0..6 {

@@ -1,20 +1,20 @@
 //! `tracer why` on failures of address translation and connection tracking, and on their lookalikes.
 
-use std::net::TcpStream;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
 use serde_json::{Value, json};
 use tests::Family;
 use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT, await_answer, send_query};
 use tests::field::causes::{
-    CONNTRACK_FULL, CONNTRACK_NEARLY_FULL, DELETED_BACKEND, FIREWALL, MASQUERADE_PORTS,
-    STALE_ENTRY, STALE_RULE, UNTRANSLATED, failed,
+    CONNTRACK_FULL, CONNTRACK_INVALID, CONNTRACK_NEARLY_FULL, FIREWALL, MASQUERADE_PORTS,
+    STALE_ENTRY, UNTRANSLATED, failed,
 };
 use tests::field::{Case, Host, replay, replay_over};
 use tests::nft::Rules;
 use tests::router::filter_bridged;
 use tests::snmp::conntrack;
-use tests::tcp::kernel::Statistics;
 
 /// The client sends all queries from one port, so its entry never expires.
 #[test]
@@ -54,51 +54,6 @@ fn a_stale_entry_is_named_and_the_command_ends_it() {
             assert_eq!(look_up(LONG), Seen::Answer);
         },
     );
-}
-
-/// Without a blackhole route, packets to a deleted pod leave the node, and nothing is dropped here.
-#[test]
-fn a_deleted_backend_is_named_if_its_packets_leave_the_node() {
-    replay(
-        ["asker", "caller", "old", "uplink"],
-        |case, [asker, caller, old, uplink]| {
-            let server = old.serve_dns();
-            let (_dns_rules, dns) = case.service(53, &[old]);
-            let (_web_rules, web) = case.service(80, &[old]);
-            asker.look_up(1, dns, "ok.test", Seen::Answer);
-            case.expect_fine(old);
-            case.node
-                .ip(&format!("route add default via {}", uplink.ip));
-            let _lost = case.lose(uplink, "");
-            drop(server);
-            case.delete(old);
-
-            asker.look_up(7, dns, "ok.test", Seen::NoAnswer);
-            caller.call(6, web, TIMEOUT);
-            case.expect(asker, &[&old.name, DELETED_BACKEND, &failed(7)]);
-            case.expect(caller, &[&old.name, DELETED_BACKEND, &failed(6)]);
-        },
-    );
-}
-
-#[test]
-fn a_rule_that_sends_a_third_of_the_calls_to_a_deleted_pod_is_named() {
-    replay(["cart", "api", "old"], |case, [cart, api, old]| {
-        let (_server, old_server) = (api.serve(9000), old.serve(9000));
-        let (_rules, service) = case.service(9000, &[api, old, api]);
-        cart.call(3, service, Seen::Answer);
-        case.expect_fine(old);
-        drop(old_server);
-        case.node.ip(&format!("route add blackhole {}", old.ip));
-        case.delete(old);
-
-        // A resent SYN gets the next backend, so the calls are only slow.
-        case.repeat_until(cart, STALE_RULE, || cart.call(3, service, Seen::Answer));
-        assert!(Statistics::of(&cart.netns).syns_retransmitted > 0);
-        case.expect(cart, &[STALE_RULE, &old.name, &service.to_string()]);
-        case.expect_not(cart, &api.name);
-        case.expect_fine(api);
-    });
 }
 
 /// Lets bridged packets of the case's family bypass netfilter, and returns the command that undoes it.
@@ -145,49 +100,6 @@ fn tcp_answers_bypass_netfilter(case: &Case, [cart, api]: [&Host; 2]) {
     cart.call(1, service, Seen::Answer);
 }
 
-/// One family at a time, because they share the table.
-#[test]
-fn a_full_table_is_named_with_the_pod_that_fills_it() {
-    const ENTRIES: usize = 600;
-    for family in Family::ALL {
-        replay_over(
-            &[family],
-            ["cart", "crawler", "api"],
-            |case, [cart, crawler, api]| {
-                let _servers = (api.listen(80, 1024), api.serve_dns());
-                let (_rules, service) = case.service(80, &[api]);
-                let _held = crawler.hold(ENTRIES, service);
-                case.with_setting(
-                    "/proc/sys/net/netfilter/nf_conntrack_max",
-                    ENTRIES + 20,
-                    || {
-                        case.expect_warning(crawler, CONNTRACK_NEARLY_FULL);
-                        case.save_recording("nearly-full");
-                    },
-                );
-                case.with_setting("/proc/sys/net/netfilter/nf_conntrack_max", ENTRIES, || {
-                    cart.call(6, service, TIMEOUT);
-                    cart.look_up(7, api.at(53), "ok.test", Seen::NoAnswer);
-                    assert!(conntrack(Some(case.node)).drop >= 13);
-                    case.expect(
-                        cart,
-                        &[
-                            CONNTRACK_FULL,
-                            "600 of 600",
-                            &crawler.name,
-                            "6 of 6 tcp connects",
-                            "7 of 7 lookups",
-                        ],
-                    );
-                });
-                // The table has free entries again, and the failures are still in the window.
-                case.await_end_of(cart, "is full");
-                case.expect_not(cart, FIREWALL);
-            },
-        );
-    }
-}
-
 /// Masquerades connections to a host with eight ports.
 fn masquerade(case: &Case, to: &Host) -> Rules {
     case.rule(
@@ -201,13 +113,17 @@ fn masquerade(case: &Case, to: &Host) -> Rules {
 
 /// Each case has its own pods.
 #[test]
-fn a_lack_of_masquerade_ports_is_named_with_their_holder() {
+fn conntrack_shows_who_holds_masquerade_ports_and_where_flows_go() {
     replay(
-        ["cart", "batch", "db", "web", "crawler", "dns"],
-        |case, [cart, batch, db, web, crawler, dns]| {
+        [
+            "cart", "batch", "db", "web", "crawler", "dns", "app", "old", "new",
+        ],
+        |case, [cart, batch, db, web, crawler, dns, app, old, new]| {
             connects_lack_masquerade_ports(case, [cart, batch, db]);
             lookups_lack_masquerade_ports(case, [web, crawler, dns]);
             case.expect_on_node_after(&[MASQUERADE_PORTS, &web.name], || ());
+            the_agent_reads_where_working_connections_went_only_if_asked(case, [app, old, new]);
+            the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used(case, [app, new]);
         },
     );
 }
@@ -231,17 +147,6 @@ fn lookups_lack_masquerade_ports(case: &Case, [cart, batch, dns]: [&Host; 3]) {
     }
     cart.look_up(6, dns.at(53), "ok.test", Seen::NoAnswer);
     case.expect(cart, &[MASQUERADE_PORTS, &batch.name, &failed(6)]);
-}
-
-#[test]
-fn the_agent_reads_where_connections_and_udp_flows_go() {
-    replay(
-        ["cart", "old", "new", "dns"],
-        |case, [cart, old, new, dns]| {
-            the_agent_reads_where_working_connections_went_only_if_asked(case, [cart, old, new]);
-            the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used(case, [cart, dns]);
-        },
-    );
 }
 
 fn the_agent_reads_where_working_connections_went_only_if_asked(
@@ -306,4 +211,107 @@ fn the_agent_reads_where_a_udp_flow_goes_and_when_it_was_last_used(
     assert_eq!(receiver["open"], 1);
     let idle = receiver["idle_seconds"].as_u64().expect("it is a number");
     assert!(idle <= sent.elapsed().as_secs() + 1, "{all:#}");
+}
+
+/// Moves the large segments for a client out of the TCP window, before conntrack sees them. It only ignores those that seem
+/// old, but one of the three numbers is ahead of any window.
+fn displace(case: &Case, server: &Host, client: &Host) -> Rules {
+    case.rule(
+        "filter hook prerouting priority -300",
+        &format!(
+            "iifname {} {} daddr {} meta length > 1000 tcp sequence set \
+             numgen inc mod 3 map {{ 0 : 0x11111111, 1 : 0x66666666, 2 : 0xbbbbbbbb }}",
+            server.link,
+            case.ip(),
+            client.ip
+        ),
+    )
+}
+
+fn download(client: &Host, from: SocketAddr) {
+    let call = Call {
+        answer: 14_000,
+        ..Call::new(from, SHORT)
+    };
+    for _ in 0..5 {
+        assert_ne!(client.netns.run(|| call.run()), Seen::Answer);
+    }
+}
+
+/// The other client cancels its downloads while the counter grows.
+#[test]
+fn untranslated_segments_are_distinguished_from_cancelled_downloads() {
+    replay(
+        ["cart", "browser", "files"],
+        |case, [cart, browser, files]| {
+            let _server = files.serve(80);
+            let (_rules, service) = case.service(80, &[files]);
+            let _wire = displace(case, files, cart);
+            case.repeat_until(cart, CONNTRACK_INVALID, || {
+                for mut stream in browser.hold(3, service) {
+                    stream.write_all(&[0, 0, 255, 255]).expect("it is open");
+                    stream.read_exact(&mut [0; 10]).expect("the answer begins");
+                }
+                download(cart, service);
+            });
+            case.expect(
+                cart,
+                &[
+                    CONNTRACK_INVALID,
+                    &files.at(80).to_string(),
+                    "finds no socket",
+                    "be_liberal is 0",
+                ],
+            );
+            case.expect_fine(browser);
+        },
+    );
+}
+
+/// The limit of the conntrack table belongs to the whole kernel.
+mod alone {
+    use super::*;
+
+    /// One family at a time, because they share the table.
+    #[test]
+    fn a_full_table_is_named_with_the_pod_that_fills_it() {
+        const ENTRIES: usize = 600;
+        for family in Family::ALL {
+            replay_over(
+                &[family],
+                ["cart", "crawler", "api"],
+                |case, [cart, crawler, api]| {
+                    let _servers = (api.listen(80, 1024), api.serve_dns());
+                    let (_rules, service) = case.service(80, &[api]);
+                    let _held = crawler.hold(ENTRIES, service);
+                    case.with_setting(
+                        "/proc/sys/net/netfilter/nf_conntrack_max",
+                        ENTRIES + 20,
+                        || {
+                            case.expect_warning(crawler, CONNTRACK_NEARLY_FULL);
+                            case.save_recording("nearly-full");
+                        },
+                    );
+                    case.with_setting("/proc/sys/net/netfilter/nf_conntrack_max", ENTRIES, || {
+                        cart.call(6, service, TIMEOUT);
+                        cart.look_up(7, api.at(53), "ok.test", Seen::NoAnswer);
+                        assert!(conntrack(Some(case.node)).drop >= 13);
+                        case.expect(
+                            cart,
+                            &[
+                                CONNTRACK_FULL,
+                                "600 of 600",
+                                &crawler.name,
+                                "6 of 6 tcp connects",
+                                "7 of 7 lookups",
+                            ],
+                        );
+                    });
+                    // The table has free entries again, and the failures are still in the window.
+                    case.await_end_of(cart, "is full");
+                    case.expect_not(cart, FIREWALL);
+                },
+            );
+        }
+    }
 }

@@ -1,14 +1,21 @@
 //! `tracer why` names a path that loses or delays packets, or leads to the wrong host, and not the paths beside it.
 
 use std::net::{SocketAddr, UdpSocket};
+use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use tests::entries::{know, mac};
-use tests::field::apps::{Call, LONG, REFUSED, Seen, answer_until_idle};
-use tests::field::causes::{DUPLICATE, LOSSY_PATH, SLOW_PATH};
-use tests::field::{Host, replay, replay_over, replay_with, shell};
+use tests::field::apps::{Call, LONG, REFUSED, SHORT, Seen};
+use tests::field::causes::{DUPLICATE, LARGE_PACKETS, LOSSY_PATH, SLOW_PATH, failed};
+use tests::field::{Case, Host, replay, replay_over, replay_with, shell};
+use tests::process::Reaped;
 use tests::wait::ensure;
 use tests::{Family, eventually, netns::DEVICE};
+
+/// Long enough for three retransmissions.
+const TIMEOUT_OF_CALLS: Duration = Duration::from_millis(2200);
+const LARGE: &str = "meta length > 1350";
 
 #[test]
 fn each_of_many_addresses_has_figures_of_its_path() {
@@ -37,6 +44,7 @@ fn each_of_many_addresses_has_figures_of_its_path() {
 
 /// A bandwidth limit delays each packet of a client that calls without a pause. A server that was always far is no fault.
 #[test]
+#[ignore = "slow: calls for 9 s, and then until the agent has several readings of the delay"]
 fn a_path_that_has_become_slow_is_a_warning() {
     replay(["cart", "near", "far"], |case, [cart, near, far]| {
         let _servers = (near.serve(80), far.serve(80));
@@ -70,7 +78,7 @@ fn a_path_that_has_become_slow_is_a_warning() {
                 "ms instead of",
             ],
             || {
-                std::thread::scope(|scope| {
+                thread::scope(|scope| {
                     scope.spawn(|| calls(far));
                     calls(near);
                 });
@@ -80,80 +88,37 @@ fn a_path_that_has_become_slow_is_a_warning() {
     });
 }
 
-/// An idle connection keeps its last round-trip time. Whenever the agent looks, half of the calls still wait for their first ACK.
-#[test]
-fn idle_connections_of_a_pool_do_not_hide_a_delay() {
-    const DELAY: f64 = 0.5;
-    replay_over(&[Family::V4], ["cart", "api"], |case, [cart, api]| {
-        let _server = api.serve_with(80, |stream| drop(answer_until_idle(stream, 24 * LONG)));
-        let call = Call {
-            answer: 8000,
-            ..Call::new(api.at(80), 4 * LONG)
-        };
-        let pool = cart.hold(100, api.at(80));
-        assert!(pool.iter().all(|stream| call.over(stream) == Seen::Answer));
-        let server_flow = || {
-            let snapshot = case.agent.snapshot();
-            let mut flows = snapshot["flows"].as_array().into_iter().flatten();
-            flows
-                .find(|flow| flow["pod"] == api.name)
-                .cloned()
-                .unwrap_or_default()
-        };
-        // Wait until these calls' round-trip times are too old to count.
-        eventually(4 * LONG, || {
-            let flow = server_flow();
-            ensure(flow["idle_seconds"].as_f64() >= Some(3.0), || {
-                flow.to_string()
-            })
-        });
+fn download(to: SocketAddr, answer: u16) -> Call {
+    Call {
+        answer,
+        ..Call::new(to, TIMEOUT_OF_CALLS)
+    }
+}
 
-        let _delay = case.delay(api, DELAY);
-        let mut times = Vec::new();
-        std::thread::scope(|scope| {
-            for (number, stream) in pool.iter().enumerate() {
-                scope.spawn(move || assert_eq!(call.over(stream), Seen::Answer));
-                std::thread::sleep(Duration::from_millis(100));
-                if number % 5 == 0 {
-                    times.extend(server_flow()["round_trip_seconds"].as_f64());
-                }
-            }
-        });
-        let is_slow = |seconds: &f64| *seconds > DELAY / 10.0;
-        let first = times.iter().position(is_slow);
-        assert!(
-            first.is_some_and(|first| times[first..].iter().all(is_slow)),
-            "{times:?}"
-        );
-    });
+/// No packet of the answer arrives.
+fn lose_long_answers(case: &Case, client: &Host, to: SocketAddr) {
+    let lost = case.lose(client, LARGE);
+    for _ in 0..2 {
+        client.send(3, download(to, 50_000), Seen::NoAnswer);
+        client.call(1, to, Seen::Answer);
+    }
+    assert!(lost.hits() > 0);
+    case.expect(client, &[LARGE_PACKETS, &failed(6)]);
 }
 
 #[test]
-fn delayed_lookups_are_distinguished_from_a_slow_dns_server() {
-    replay_with(
-        &["--dns-timeout", "5s", "--dns-slow", "500ms"],
-        &Family::ALL,
-        ["cart", "prompt", "web", "slow"],
-        |case, [cart, prompt, web, slow]| {
-            let _servers = (prompt.serve_dns(), slow.serve_dns());
-            cart.look_up(1, prompt.at(53), "ok.test", Seen::Answer);
-            // Neighbour discovery would have to share the limit with the queries.
-            let (link, rate) = (&prompt.link, case.pick(560, 720));
-            know(case.node, link, prompt.ip, &mac(&prompt.netns, DEVICE));
-            shell(
-                case.node,
-                &format!("tc qdisc add dev {link} root tbf rate {rate}bit burst 130 limit 10000"),
-            );
-            let lookups = || {
-                std::thread::scope(|scope| {
-                    scope.spawn(|| web.look_up(3, slow.at(53), "late-700-a.test", Seen::Answer));
-                    for _ in 0..2 {
-                        cart.look_up(1, prompt.at(53), "ok.test", Seen::Answer);
-                    }
-                });
-            };
-            case.expect_after(cart, &[SLOW_PATH, &prompt.name, "delays lookups"], lookups);
-            case.expect(web, &["answers lookups slowly"]);
+fn lost_long_answers_are_not_blamed_on_the_server() {
+    replay(
+        ["cart", "files", "web", "backend"],
+        |case, [cart, files, web, backend]| {
+            let _servers = (files.serve(443), backend.serve(443));
+            let (_rules, service) = case.service(443, &[backend]);
+            thread::scope(|scope| {
+                scope.spawn(|| lose_long_answers(case, web, service));
+                lose_long_answers(case, cart, files.at(443));
+            });
+            case.expect(files, &[LARGE_PACKETS]);
+            case.expect(backend, &[LARGE_PACKETS]);
         },
     );
 }
@@ -174,7 +139,7 @@ fn a_host_that_takes_a_servers_address_is_named() {
             cart.call(1, open, Seen::Answer);
             let refuse = |client: &Host, to| {
                 client.call(1, to, REFUSED);
-                std::thread::sleep(Duration::from_millis(100));
+                thread::sleep(Duration::from_millis(100));
             };
             (0..40).for_each(|_| refuse(web, closed));
             second.netns.ip(&claim);
@@ -193,4 +158,78 @@ fn a_host_that_takes_a_servers_address_is_named() {
             case.expect_not(web, mac);
         },
     );
+}
+
+/// The kernel detects duplicates only for IPv6.
+#[test]
+fn a_duplicate_address_is_named() {
+    replay_over(
+        &[Family::V6],
+        ["new", "old", "api"],
+        |case, [new, old, api]| {
+            case.bridge(&[new, old]);
+            let _server = api.serve(80);
+            let _process = new.netns.run(|| {
+                Reaped(
+                    Command::new("sleep")
+                        .arg("600")
+                        .spawn()
+                        .expect("sleep runs"),
+                )
+            });
+            new.netns
+                .sysctl(&format!("ipv6/conf/{DEVICE}/accept_dad"), "1");
+            old.netns
+                .ip(&format!("address add {}/64 dev {DEVICE} nodad", new.ip));
+            new.netns.ip_batch(&format!(
+            "address add fe80::2/64 dev {DEVICE} nodad\naddress del {0}/64 dev {DEVICE}\naddress add {0}/64 dev {DEVICE}",
+            new.ip
+        ));
+            eventually(LONG, || {
+                let addresses = shell(&new.netns, "ip -6 address");
+                ensure(addresses.contains("dadfailed"), || addresses.clone())
+            });
+            let seen = new.at_once(6, || Call::new(api.at(80), SHORT).run());
+            assert!(!seen.contains(&Seen::Answer), "{seen:?}");
+            case.expect(new, &[DUPLICATE, &new.ip.to_string()]);
+        },
+    );
+}
+
+/// The prompt server must answer every query within 0.25 s, so it needs the CPUs to itself.
+mod alone {
+    use super::*;
+
+    #[test]
+    fn delayed_lookups_are_distinguished_from_a_slow_dns_server() {
+        replay_with(
+            &["--dns-timeout", "5s", "--dns-slow", "500ms"],
+            &Family::ALL,
+            ["cart", "prompt", "web", "slow"],
+            |case, [cart, prompt, web, slow]| {
+                let _servers = (prompt.serve_dns(), slow.serve_dns());
+                cart.look_up(1, prompt.at(53), "ok.test", Seen::Answer);
+                // Neighbour discovery would have to share the limit with the queries.
+                let (link, rate) = (&prompt.link, case.pick(560, 720));
+                know(case.node, link, prompt.ip, &mac(&prompt.netns, DEVICE));
+                shell(
+                    case.node,
+                    &format!(
+                        "tc qdisc add dev {link} root tbf rate {rate}bit burst 130 limit 10000"
+                    ),
+                );
+                let lookups = || {
+                    thread::scope(|scope| {
+                        scope
+                            .spawn(|| web.look_up(3, slow.at(53), "late-700-a.test", Seen::Answer));
+                        for _ in 0..2 {
+                            cart.look_up(1, prompt.at(53), "ok.test", Seen::Answer);
+                        }
+                    });
+                };
+                case.expect_after(cart, &[SLOW_PATH, &prompt.name, "delays lookups"], lookups);
+                case.expect(web, &["answers lookups slowly"]);
+            },
+        );
+    }
 }

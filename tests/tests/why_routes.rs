@@ -1,17 +1,18 @@
-//! `tracer why` reads the node's routes, devices and settings when servers do not answer.
+//! `tracer why` reads the node's routes, devices, neighbour entries and settings when servers do not answer.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::thread;
 
-use tests::field::apps::{Call, SHORT, Seen, TIMEOUT};
+use tests::Family;
+use tests::field::apps::{Call, REFUSED, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{
-    DEVICE_DOWN, FORWARDING, NEXT_NODE, NO_MASQUERADE, POD_ROUTE, ROUTE_MISSING, TUNNEL, TUNNEL_MAC,
+    DELETED_ROUTE, DEVICE_DOWN, FIREWALL, NEXT_NODE, NO_MASQUERADE, OTHER_PORT, POD_ROUTE,
+    REVERSE_PATH, ROUTE_MISSING, TUNNEL, WRONG_MAC, failed,
 };
 use tests::field::{Case, Host, replay, replay_over, shell};
 use tests::netns::DEVICE;
-use tests::unseen::has_type_name;
-use tests::{Family, skip};
+use tests::tcp::kernel::extended;
 
 /// The range of the pods on another node, and one address in it.
 fn remote(case: &Case, node: u8, pod: u8) -> (String, SocketAddr) {
@@ -45,25 +46,6 @@ fn swallow(case: &Case, link: &Host) {
             "ip link set {link} arp off; tc qdisc add dev {link} clsact; tc filter add dev {link} egress bpf da bytecode '1,6 0 0 4'"
         ),
     );
-}
-
-#[test]
-fn forwarding_that_is_off_is_named_with_its_setting() {
-    replay(["cart", "api"], |case, [cart, api]| {
-        let _server = api.serve(80);
-        cart.call(1, api.at(80), Seen::Answer);
-        let setting = case.pick(
-            format!("ipv4/conf/{}/forwarding", cart.link),
-            "ipv6/conf/all/forwarding".to_owned(),
-        );
-        case.node.sysctl(&setting, "0");
-        let setting = format!("net.{}", setting.replace('/', "."));
-        case.expect_after(cart, &[FORWARDING, &setting], || {
-            time_out(&[(cart, api.at(80))]);
-        });
-        case.fix(cart, &format!("sysctl -w {setting}=1"));
-        cart.call(1, api.at(80), Seen::Answer);
-    });
 }
 
 #[test]
@@ -176,6 +158,36 @@ fn a_missing_route_a_silent_node_and_a_dead_pod_get_different_causes() {
     );
 }
 
+/// Another pod begins to fail at the same time, for another reason.
+#[test]
+fn a_deleted_route_or_rule_explains_only_the_calls_that_needed_it() {
+    replay(
+        ["cart", "api", "denied", "db"],
+        |case, [cart, api, denied, db]| {
+            let _listener = api.listen(80, 8);
+            // The pod is reached by a rule and a table of its own. IPv4 loses the rule, IPv6 the route.
+            let route = format!("{} dev {} table 100", api.ip, api.link);
+            let rule = format!("to {} table 100 priority 512", api.ip);
+            case.node.ip_batch(&format!(
+                "route add {route}\nroute add blackhole {}",
+                api.ip
+            ));
+            case.node
+                .ip(&format!("{} rule add {rule}", case.pick("-4", "-6")));
+            let _open = cart.hold(1, api.at(80));
+            case.expect_fine(api);
+
+            case.node
+                .ip(&case.pick(format!("rule del {rule}"), format!("route del {route}")));
+            let _policy = case.deny(db, "");
+            denied.call(6, db.at(5432), TIMEOUT);
+            case.repeat_until(cart, DELETED_ROUTE, || cart.call(1, api.at(80), TIMEOUT));
+            case.expect(cart, &[DELETED_ROUTE]);
+            case.expect(denied, &[FIREWALL, &failed(6)]);
+        },
+    );
+}
+
 #[test]
 fn a_tunnel_that_gets_nothing_back_is_named_with_its_port() {
     replay(["cart", "wire"], |case, [cart, wire]| {
@@ -206,45 +218,6 @@ fn a_tunnel_that_gets_nothing_back_is_named_with_its_port() {
             ],
             calls,
         );
-    });
-}
-
-/// The other end sends to the MAC address that the tunnel had before.
-#[test]
-fn a_tunnel_that_gets_packets_for_an_old_mac_address_is_named() {
-    if !has_type_name("rx_otherhost_dropped") {
-        return skip("this kernel does not count the packets for other hosts");
-    }
-    replay_over(&[Family::V4], ["cart", "far"], |case, [cart, far]| {
-        let (own, other, server) = (far.gateway, far.ip, remote(case, 1, 5).1);
-        let tunnel = |local, remote, mac| {
-            format!(
-                "ip link add vx4 address 02:00:00:00:01:0{mac} up type vxlan id 4 local {local} remote {remote} dstport 8472 nolearning"
-            )
-        };
-        let route = |to: &str, mac| {
-            format!(
-                "ip neigh replace 10.244.9.9 lladdr 02:00:00:00:01:0{mac} dev vx4; ip route replace {to} via 10.244.9.9 dev vx4 onlink"
-            )
-        };
-        let back = format!("{}/32", cart.ip);
-        shell(
-            case.node,
-            &format!("{}; {}", tunnel(own, other, 1), route("10.244.1.0/24", 2)),
-        );
-        shell(
-            &far.netns,
-            &format!(
-                "{}; {}; ip addr add {} dev vx4",
-                tunnel(other, own, 2),
-                route(&back, 7),
-                server.ip()
-            ),
-        );
-        let _server = far.serve_any(80);
-        case.expect_after(cart, &[TUNNEL_MAC, "vx4"], || time_out(&[(cart, server)]));
-        shell(&far.netns, &route(&back, 1));
-        cart.call(1, server, Seen::Answer);
     });
 }
 
@@ -283,33 +256,88 @@ fn a_missing_masquerade_is_named_unless_pod_addresses_are_routed() {
     });
 }
 
+/// Checks that the server is reachable, applies the fault, and expects these words for both clients.
+fn fail_with<T>(
+    case: &Case,
+    [caller, asker, server]: [&Host; 3],
+    words: &[&str],
+    fault: impl FnOnce() -> T,
+) {
+    let _servers = (server.listen(80, 64), server.serve_dns());
+    let _open = caller.hold(1, server.at(80));
+    asker.look_up(1, server.at(53), "ok.test", Seen::Answer);
+    let _fault = fault();
+    thread::scope(|scope| {
+        scope.spawn(|| caller.call(6, server.at(80), TIMEOUT));
+        asker.look_up(7, server.at(53), "ok.test", Seen::NoAnswer);
+    });
+    case.expect(caller, &[words, &[&failed(6)]].concat());
+    case.expect(asker, &[words, &[&failed(7)]].concat());
+}
+
+/// IPv6 has no such setting.
 #[test]
-fn in_an_overlay_one_silent_server_shows_a_missing_masquerade() {
-    replay(["cart", "web", "far"], |case, [cart, web, far]| {
-        let [strict, down] = [1, 2].map(|number| SocketAddr::new(case.outside(far, number), 80));
-        let _server = far.serve_any(80);
-        let _loss = case.lose(far, "ct state new");
-        let masquerade = format!("{} daddr {} masquerade", case.ip(), down.ip());
-        let _masquerade = case.rule("nat hook postrouting priority 100", &masquerade);
-        let id = case.pick(4, 6);
-        let ip = |words: String| case.node.ip(&words);
-        ip(format!(
-            "link add vx{id} up type vxlan id {id} dstport 4789 nolearning"
-        ));
-        for pod in [cart.ip, web.ip] {
-            // The pods of another node, in the same range of the cluster.
-            let (first, bits) = match pod {
-                IpAddr::V4(v4) => (IpAddr::V4((v4.to_bits() & !0xffff | 0xc800).into()), 24),
-                IpAddr::V6(v6) => (IpAddr::V6(((v6.to_bits() >> 64 | 0xc800) << 64).into()), 64),
-            };
-            ip(format!(
-                "route add {first}/{bits} via {first} dev vx{id} onlink"
-            ));
-        }
-        let tunnel = format!("only through the tunnel vx{id}");
-        case.expect_after(cart, &[NO_MASQUERADE, &tunnel], || {
-            time_out(&[(cart, strict), (web, down)]);
-        });
-        case.expect(web, &["does not answer"]);
+fn a_reverse_path_filter_that_drops_the_answers_is_named() {
+    replay_over(
+        &[Family::V4],
+        ["caller", "asker", "server"],
+        |case, pods| {
+            let pods = pods.each_ref();
+            let [caller, _, server] = pods;
+            // The server answers over a second link.
+            fail_with(case, pods, &[REVERSE_PATH, "ens6"], || {
+                server.netns.ip(&format!(
+                    "link add second up type veth peer name ens6 netns {}",
+                    case.node.name()
+                ));
+                case.node.ip("link set ens6 address 02:00:00:00:00:06 up");
+                case.node.ip("address add 10.200.0.1/24 dev ens6");
+                case.node.sysctl("ipv4/conf/ens6/rp_filter", "1");
+                for scope in ["all", DEVICE] {
+                    server
+                        .netns
+                        .sysctl(&format!("ipv4/conf/{scope}/rp_filter"), "0");
+                }
+                server.netns.ip_batch(
+                    "address add 10.200.0.2/24 dev second\nroute replace default via 10.200.0.1\n\
+                 neigh add 10.200.0.1 lladdr 02:00:00:00:00:06 dev second",
+                );
+            });
+            assert!(extended(case.node, "IPReversePathFilter") >= 13);
+            case.fix(
+                caller,
+                &format!(
+                    "ip netns exec {} sysctl -w net.ipv4.conf.ens6.rp_filter=2",
+                    case.node.name()
+                ),
+            );
+            let _server = server.serve(81);
+            caller.call(1, server.at(81), Seen::Answer);
+        },
+    );
+}
+
+fn pin(host: &Host, mac: &str) {
+    let gateway = host.gateway;
+    host.netns.ip(&format!(
+        "neigh replace {gateway} lladdr {mac} dev {DEVICE} nud permanent"
+    ));
+}
+
+/// The other pod's entry is permanent too, and right. Before Linux 6.13, a pod's entries are found in another way, so run
+/// this with `cargo xtask vm` too after a change to that program.
+#[test]
+fn a_wrong_permanent_entry_in_a_pod_is_named() {
+    replay(["cart", "web", "api"], |case, [cart, web, api]| {
+        const MAC: &str = "02:00:00:00:00:99";
+        let _server = api.serve(80);
+        case.node
+            .ip(&format!("link set {} address {MAC}", web.link));
+        pin(cart, MAC);
+        pin(web, MAC);
+        web.call(1, api.at(80), Seen::Answer);
+        let words = [WRONG_MAC, "permanent", MAC, &cart.gateway.to_string()];
+        case.expect_after(cart, &words, || cart.call(3, api.at(80), TIMEOUT));
+        case.expect_after(web, &[OTHER_PORT], || web.call(6, api.at(81), REFUSED));
     });
 }

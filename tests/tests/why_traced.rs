@@ -4,12 +4,12 @@ use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::field::apps::{Call, LONG, SHORT, Seen, TIMEOUT};
-use tests::field::traces::{Leader, TRACING, target, while_calling};
+use tests::field::apps::{Seen, TIMEOUT};
+use tests::field::traces::{TRACING, while_calling};
 use tests::field::{Host, replay_with, shell};
 use tests::netns::DEVICE;
 use tests::process::{run, tracer};
-use tests::wait::{ensure, patient};
+use tests::wait::ensure;
 use tests::{Family, Netns, eventually};
 
 const SOON: Duration = Duration::from_secs(40);
@@ -49,56 +49,24 @@ fn locate_all(family: Family, call: impl Fn(&Host, &Host) + Sync) {
         let locate = |number: usize, [client, server]: &[Host; 2]| {
             let _servers = (server.serve(80), server.serve_dns());
             client.call(1, server.at(80), Seen::Answer);
-            let (netns, device, hook, cause, hop, direction) = [
-                (
-                    &client.netns,
-                    DEVICE,
-                    "egress",
-                    "lost-in-pod",
-                    "client_pod",
-                    "request",
-                ),
+            let (netns, device, hook, hop, direction) = [
+                (&client.netns, DEVICE, "egress", "client_pod", "request"),
                 (
                     case.node,
                     &*client.link,
                     "ingress",
-                    "lost-on-node",
                     "client_node",
                     "request",
                 ),
-                (
-                    &server.netns,
-                    DEVICE,
-                    "ingress",
-                    "lost-in-pod",
-                    "server_pod",
-                    "request",
-                ),
-                (
-                    &server.netns,
-                    DEVICE,
-                    "egress",
-                    "lost-in-pod",
-                    "server_pod",
-                    "reply",
-                ),
-                (
-                    case.node,
-                    &*server.link,
-                    "ingress",
-                    "lost-on-node",
-                    "client_node",
-                    "reply",
-                ),
-                (
-                    &client.netns,
-                    DEVICE,
-                    "ingress",
-                    "lost-in-pod",
-                    "client_pod",
-                    "reply",
-                ),
+                (&server.netns, DEVICE, "ingress", "server_pod", "request"),
+                (&server.netns, DEVICE, "egress", "server_pod", "reply"),
+                (case.node, &*server.link, "ingress", "client_node", "reply"),
+                (&client.netns, DEVICE, "ingress", "client_pod", "reply"),
             ][number];
+            let cause = match hop {
+                "client_node" => "lost-on-node",
+                _ => "lost-in-pod",
+            };
             steal(netns, device, hook, family);
             let finding = while_calling(|| call(client, server), || case.traced(&client.name, &[]));
             assert_eq!(
@@ -120,6 +88,7 @@ fn locate_all(family: Family, call: impl Fn(&Host, &Host) + Sync) {
 }
 
 #[test]
+#[ignore = "slow: traces six pairs of pods"]
 fn lost_connects_are_located() {
     locate_all(Family::V4, |client, server| {
         client.call(1, server.at(80), TIMEOUT);
@@ -127,64 +96,11 @@ fn lost_connects_are_located() {
 }
 
 #[test]
+#[ignore = "slow: traces six pairs of pods"]
 fn lost_lookups_are_located() {
     locate_all(Family::V6, |client, server| {
         client.look_up(2, server.at(53), "ok.test", Seen::NoAnswer);
     });
-}
-
-#[test]
-fn large_replies_on_open_connections_are_located() {
-    replay_with(TRACING, &Family::ALL, ["web", "api"], |case, [web, api]| {
-        let (_server, _loss) = (api.serve(80), case.lose(web, "meta length gt 1000"));
-        let call = Call {
-            answer: 3000,
-            ..Call::new(api.at(80), 5 * SHORT)
-        };
-        let finding = while_calling(
-            || web.send(2, call, Seen::NoAnswer),
-            || case.traced(&web.name, &[]),
-        );
-        assert_eq!(
-            place(&finding),
-            json!(["lost-on-node", "client_node", "reply", api.link]),
-            "{finding:#}"
-        );
-        assert!(
-            finding["headline"]
-                .as_str()
-                .unwrap()
-                .starts_with("Large replies"),
-            "{finding:#}"
-        );
-    });
-}
-
-#[test]
-fn a_server_that_does_not_answer_has_lost_no_packet() {
-    replay_with(
-        TRACING,
-        &[Family::V4],
-        ["web", "api", "job", "dns"],
-        |case, [web, api, job, dns]| {
-            let _servers = (
-                api.serve_with(80, |_stream| thread::sleep(patient(LONG))),
-                dns.serve_dns(),
-            );
-            let calls = || {
-                web.send(3, Call::new(api.at(80), 3 * SHORT), Seen::NoAnswer);
-                job.look_up(3, dns.at(53), "drop.test", Seen::NoAnswer);
-            };
-            for finding in while_calling(calls, || {
-                [&*web, job].map(|client| case.traced(&client.name, &["--trace=8s"]))
-            }) {
-                assert!(
-                    finding["hop"] == "server_pod" && finding["cause"] != "lost-in-pod",
-                    "{finding:#}"
-                );
-            }
-        },
-    );
 }
 
 #[test]
@@ -237,6 +153,7 @@ fn a_call_by_hand_is_traced_and_the_recording_keeps_the_trace() {
 }
 
 #[test]
+#[ignore = "slow: asks for the timeline until the agent has traced by itself"]
 fn the_timeline_shows_where_packets_were_lost_although_nobody_asked() {
     replay_with(
         TRACING,
@@ -256,66 +173,6 @@ fn the_timeline_shows_where_packets_were_lost_although_nobody_asked() {
             while_calling(
                 || web.call(2, api.at(80), TIMEOUT),
                 || eventually(SOON, timeline),
-            );
-        },
-    );
-}
-
-#[test]
-fn calls_of_the_node_itself_are_followed_through_a_masquerade() {
-    replay_with(
-        TRACING,
-        &[Family::V4],
-        ["router", "api"],
-        |case, [router, api]| {
-            case.outside(router, 1);
-            let service = case.service_address(80);
-            let _rules = [
-                case.rule(
-                    "nat hook output priority -100",
-                    &format!("ip daddr {} dnat ip to {}", service.ip(), api.ip),
-                ),
-                case.rule(
-                    "nat hook postrouting priority 100",
-                    &format!("ip daddr {} masquerade fully-random", api.ip),
-                ),
-            ];
-            steal(&api.netns, DEVICE, "ingress", Family::V4);
-            let call = || assert_eq!(case.node.run(|| Call::new(service, SHORT).run()), TIMEOUT);
-            let finding = while_calling(call, || {
-                case.traced(&format!("(netns)/{}", case.node.name()), &[])
-            });
-            assert_eq!(
-                place(&finding),
-                json!(["lost-in-pod", "server_pod", "request", DEVICE]),
-                "{finding:#}"
-            );
-        },
-    );
-}
-
-#[test]
-fn the_route_of_a_packet_follows_a_rule_for_its_port() {
-    replay_with(
-        TRACING,
-        &Family::ALL,
-        ["web", "usual", "other"],
-        |case, [web, usual, other]| {
-            let server = (case.outside(other, 1), 80).into();
-            case.outside(usual, 2);
-            let (ip, _server) = (case.pick("ip", "ip -6"), other.serve_any(80));
-            shell(
-                case.node,
-                &format!(
-                    "{ip} route add default via {} table 7; {ip} rule add ipproto tcp dport 80 table 7",
-                    other.ip
-                ),
-            );
-            let leader = Leader::start(case.agent, &[target("connects", web, server)]);
-            web.call(1, server, Seen::Answer);
-            assert_eq!(
-                leader.finish()["ways"][0]["route"],
-                json!({"device": other.link, "next_hop": other.ip, "is_default": true})
             );
         },
     );

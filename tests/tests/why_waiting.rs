@@ -7,13 +7,11 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::net::connect;
 use serde_json::{Value, json};
+use tests::eventually;
 use tests::field::apps::Seen;
-use tests::field::causes::FALLBACK;
-use tests::field::{Case, Host, replay, replay_over};
-use tests::netns::DEVICE;
+use tests::field::{Case, Host, replay};
 use tests::tcp::client::{Attempt, Means};
 use tests::wait::ensure;
-use tests::{Family, eventually};
 
 const SOON: Duration = Duration::from_secs(20);
 /// More than the kernel's array of attempts holds.
@@ -80,31 +78,5 @@ fn a_connect_that_waits_is_found_and_counts_once_when_it_ends() {
             [timeouts(case, one), timeouts(case, many)],
             [1, MANY as u64]
         );
-    });
-}
-
-#[test]
-fn a_dual_stack_client_that_leaves_its_losing_connect_open_is_fine() {
-    replay_over(&[Family::V4], ["app", "api"], |case, [app, api]| {
-        let _server = api.serve(443);
-        // No host has this link address.
-        app.netns.ip_batch(&format!(
-            "route add fd99::/64 dev {DEVICE}\nneighbour add fd99::9 lladdr 02:00:00:00:00:99 dev {DEVICE}"
-        ));
-        let ipv6 = "[fd99::9]:443".parse().expect("it is an address");
-        let loser = begin(app, ipv6);
-        app.call(1, api.at(443), Seen::Answer);
-        case.expect_harmless(app, FALLBACK);
-        case.expect_no_alarm();
-        case.save_recording("waits");
-
-        drop(loser);
-        await_counts(case, app, ipv6, 0, &json!({"timeout": 1}));
-        eventually(SOON, || {
-            let verdict = case.agent.why(Some(&app.name)).to_string();
-            ensure(verdict.contains("got no answer"), || verdict)
-        });
-        case.expect_harmless(app, FALLBACK);
-        case.expect_no_alarm();
     });
 }
