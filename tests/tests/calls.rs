@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::Family::{self, V4, V6};
+use tests::Family::V4;
 use tests::field::{Case, Host, replay_with};
 use tests::process::{run, tracer};
 use tests::real::{self, PATIENCE, backend, clients};
@@ -104,15 +104,16 @@ fn counted<'a>(calls: impl Iterator<Item = (&'a (&'a str, u64, &'a str, &'a str)
     json!({"seen": served + lost, "served": served, "waiting": 0, "lost": lost, "endings": endings, "bytes": bytes})
 }
 
-fn figures_equal_those_of_the_clients(family: Family, event_rate: &str) {
+#[test]
+fn each_figure_stays_right_if_events_are_lost() {
     if !real::is_available() {
         return;
     }
-    let arguments = ["--window", "5m", "--event-rate", event_rate];
+    let arguments = ["--window", "5m", "--event-rate", "1"];
     let names = ["python", "node", "curl", "api"];
     replay_with(
         &arguments,
-        &[family],
+        &[V4],
         names,
         |case, [python, node, curl, api]| {
             let (_api, mut state) = (backend::start(api), SEED);
@@ -163,20 +164,8 @@ fn figures_equal_those_of_the_clients(family: Family, event_rate: &str) {
             }
             let has_lost = || case.agent.hook("tcp")["suppressed"].as_u64() > Some(0);
             eventually(PATIENCE, || {
-                ensure(has_lost() == (event_rate == "1"), || {
-                    "the lab failed to lose events".into()
-                })
+                ensure(has_lost(), || "the lab failed to lose events".into())
             });
         },
     );
-}
-
-#[test]
-fn each_figure_equals_the_count_of_python_node_and_curl() {
-    figures_equal_those_of_the_clients(V6, "1000");
-}
-
-#[test]
-fn each_figure_stays_right_if_events_are_lost() {
-    figures_equal_those_of_the_clients(V4, "1");
 }

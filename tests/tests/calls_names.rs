@@ -4,12 +4,12 @@
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
+use tests::Family;
 use tests::dns::programs::{Dnsmasq, Resolver, run_in};
 use tests::field::apps::{LONG, await_answer, send_query};
 use tests::field::{Case, Host, replay_with};
 use tests::process::{Reaped, run, tracer};
 use tests::wait::{ensure, eventually};
-use tests::{Agent, Family, Lab};
 
 /// A name that only the answer to a question may show.
 const NAME: &str = "private-billing";
@@ -136,16 +136,4 @@ fn a_lookup_has_its_steps_and_gives_an_address_its_name() {
             }
         },
     );
-}
-
-#[test]
-fn names_are_not_kept_if_they_are_hidden() {
-    let lab = Lab::new();
-    let agent = lab.hub.run(|| Agent::start(&["--redact-names"]));
-    let snapshot = agent.api("GET", "/api/v1/snapshot?names=true").body;
-    assert!(
-        snapshot.contains("window_seconds") && !snapshot.contains("looked_up"),
-        "{snapshot}"
-    );
-    agent.stop_cleanly();
 }

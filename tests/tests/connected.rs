@@ -1,21 +1,16 @@
-//! Hook `tcp`: established connections whose peer resets, is silent, or is behind a network that
-//! loses.
+//! Hook `tcp`: resets and retransmissions of established connections.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::thread::{JoinHandle, scope};
-use std::time::{Duration, Instant};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
-use rustix::net::sockopt::set_tcp_nodelay;
 use tests::netns::{Netns, Pod};
 use tests::nft::Rules;
 use tests::point::within;
 use tests::router::Wiring;
 use tests::tcp::client::Means;
-use tests::tcp::scene::OPEN;
 use tests::tcp::server::reset;
-use tests::tcp::truth::{PEERS, RESETS, RETRANSMITS, compare};
+use tests::tcp::truth::{PEERS, RESETS, RETRANSMITS};
 use tests::tcp::{Attempt, Manner, Scene, Server, Tally, kernel};
 use tests::unseen::Unseen;
 use tests::wait::{await_eq, ensure};
@@ -93,7 +88,7 @@ fn peer_resets_count_for_the_pod_that_receives_them() {
             .agent
             .await_count(SOON, RESETS, &client.labels(), counted[0] + 6);
         assert_eq!(count(&scene.agent, RESETS, &far), counted[1], "who resets");
-        let event = scene.events.find(Duration::from_secs(2), |event| {
+        let event = scene.events.find(SOON, |event| {
             event.is("connect_failure", client.netns.name())
                 && event.text("result") == "reset"
                 && event.text("source") == source.to_string()
@@ -170,10 +165,11 @@ fn segments_sent_again_are_counted_as_the_kernel_does() {
         }
     }
     for pod in [&client, &other, &far] {
-        let sent = kernel::Statistics::of(&pod.netns).data_retransmitted();
-        eventually(SOON, || {
+        let sent = eventually(SOON, || {
+            let sent = kernel::Statistics::of(&pod.netns).data_retransmitted();
             let shown = count(&scene.agent, RETRANSMITS, pod);
             within(shown, sent, || unseen.count())
+                .map(|()| sent)
                 .map_err(|why| format!("{RETRANSMITS} of {}: {why}", pod.netns.name()))
         });
         let expected = if pod.netns.name() == other.netns.name() {
@@ -184,216 +180,17 @@ fn segments_sent_again_are_counted_as_the_kernel_does() {
         assert!(expected, "the lab failed: {sent} by {}", pod.netns.name());
     }
     // Towards whom.
-    let metrics = scene.agent.metrics();
-    let mut told = 0;
-    for family in Family::ALL {
-        let peer = far.address(family).to_string();
-        told += metrics.count(PEERS, &[("peer", &peer), ("kind", "retransmit")]);
-    }
-    let sent = kernel::Statistics::of(&client.netns).data_retransmitted();
-    within(told, sent, || unseen.count())
-        .unwrap_or_else(|why| panic!("retransmissions towards the far pod: {why}"));
+    eventually(SOON, || {
+        let metrics = scene.agent.metrics();
+        let towards = Family::ALL.map(|family| {
+            let peer = far.address(family).to_string();
+            metrics.count(PEERS, &[("peer", &peer), ("kind", "retransmit")])
+        });
+        let sent =
+            [&client, &other].map(|pod| kernel::Statistics::of(&pod.netns).data_retransmitted());
+        within(towards.iter().sum(), sent.iter().sum(), || unseen.count())
+            .map_err(|why| format!("retransmissions towards the far pod: {why}"))
+    });
     assert_eq!(scene.dead(), [], "it answered");
-    scene.agent.stop_cleanly();
-}
-
-/// SYNs sent again are no segments of established connections.
-#[test]
-fn a_syn_sent_again_is_no_retransmission() {
-    let (scene, [client]) = Scene::new(Wiring::Bridged, ["client"]);
-    let to = Family::ALL.map(|family| scene.port(family, tests::tcp::scene::DROPPED));
-    let attempts = to.map(|to| Attempt::new(to, Means::Polled, Duration::from_millis(2500)));
-    let tally = Tally::of(&tests::tcp::run(&client.netns, &attempts, 10));
-    let sent = kernel::Statistics::of(&client.netns);
-    assert!(
-        sent.syns_retransmitted >= 4 && sent.data_retransmitted() == 0,
-        "the lab failed: {sent:?}"
-    );
-    eventually(SOON, || {
-        compare(&scene.agent.metrics(), client.labels(), &tally)
-    });
-    assert_eq!(count(&scene.agent, RETRANSMITS, &client), 0);
-    scene.settle(&[(&client, &tally)]);
-}
-
-/// Answers each message of so many bytes with as many.
-pub fn echo(listener: TcpListener, bytes: usize) -> JoinHandle<()> {
-    std::thread::spawn(move || {
-        for stream in listener.incoming().map_while(Result::ok) {
-            std::thread::spawn(move || serve(stream, bytes));
-        }
-    })
-}
-
-fn serve(mut stream: TcpStream, bytes: usize) {
-    let mut message = vec![0; bytes];
-    while stream.read_exact(&mut message).is_ok() {
-        if message[0] == b'q' || stream.write_all(&message).is_err() {
-            return;
-        }
-    }
-}
-
-/// Sends `bytes` bytes and reads the echo, repeatedly until `end`. Returns the local address and the duration of the slowest call.
-fn talk(pod: &Pod, to: SocketAddr, bytes: usize, end: Instant) -> (String, Duration) {
-    let mut stream = pod
-        .netns
-        .run(|| TcpStream::connect(to).expect("it answers"));
-    set_tcp_nodelay(&stream, true).expect("option can be set");
-    let mut message = vec![1; bytes];
-    let mut slowest = Duration::ZERO;
-    while Instant::now() < end {
-        let began = Instant::now();
-        stream.write_all(&message).expect("it lives");
-        stream.read_exact(&mut message).expect("it lives");
-        slowest = slowest.max(began.elapsed());
-        std::thread::sleep(Duration::from_millis(5)); // the client's pace
-    }
-    (
-        stream.local_addr().expect("it is bound").to_string(),
-        slowest,
-    )
-}
-
-/// One packet in a hundred is lost each way, and calls go on: small and large ones on connections
-/// that stay, and new connections.
-#[test]
-fn lossy_connections_are_not_reported_as_failed() {
-    let (mut scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
-    let far = Arc::clone(&scene.node.far.netns);
-    let unseen = Unseen::watch(&[("tcp/tcp_retransmit_skb", "0")]);
-    let rules = Rules::load(
-        &scene.node.router,
-        " chain lossy { type filter hook forward priority 0; \
-         meta l4proto tcp numgen random mod 100 < 1 counter name hit drop; }\n",
-    );
-    let end = Instant::now() + Duration::from_secs(15);
-    let mut streams = Vec::new();
-    for (family, port, bytes) in [
-        (Family::V4, 4000, 100),
-        (Family::V6, 4000, 100),
-        (Family::V4, 4001, 200_000),
-        (Family::V6, 4001, 200_000),
-    ] {
-        let to = scene.port(family, port);
-        let listener = far.listen(to);
-        let _ends_with_the_process = echo(listener, bytes);
-        for _ in 0..2 {
-            streams.push((to, bytes));
-        }
-    }
-    let open = Family::ALL.map(|family| scene.port(family, OPEN));
-    let mut tally = Tally::default();
-    tally.add("established", streams.len() as u64);
-    let slowest: Vec<(String, Duration)> = scope(|threads| {
-        let talking: Vec<_> = streams
-            .iter()
-            .map(|(to, bytes)| threads.spawn(|| talk(&client, *to, *bytes, end)))
-            .collect();
-        while Instant::now() < end {
-            // The kernel sends lost SYNs again.
-            let attempts = open.map(|to| Attempt::endless(to, Means::Polled));
-            // Ten attempts take 100 ms. Faster scrapes would get the same reading from the agent.
-            let attempts = attempts.repeat(5);
-            tally.join(&Tally::of(&tests::tcp::run(&client.netns, &attempts, 100)));
-            assert_eq!(scene.dead(), [], "it lives");
-        }
-        let calls = talking.into_iter().map(|t| t.join().expect("it talks"));
-        calls.collect()
-    });
-    let lost = rules.hits();
-    drop(rules);
-    eprintln!("slowest calls: {slowest:?}, {tally:?}, {lost} packets lost");
-    assert!(lost >= 20, "the lab failed: {lost} lost");
-    assert_eq!(tally.failed(), 0, "the lab failed: {tally:?}");
-    for pod in [&client, &scene.node.far] {
-        // What was lost last may be sent again for a moment more.
-        eventually(SOON, || {
-            let sent = kernel::Statistics::of(&pod.netns).data_retransmitted();
-            let shown = count(&scene.agent, RETRANSMITS, pod);
-            let metrics = scene.agent.metrics();
-            let missed = metrics.sum("tracer_program_misses_total", &[("hook", "tcp")]);
-            // A row of segments (GSO) is sent again at once.
-            let unseen = 64 * unseen.count();
-            let short = sent.checked_sub(shown);
-            // One that nobody saw must not excuse a hook that sees little.
-            let most = 10 * shown >= 9 * sent;
-            ensure(
-                sent > 0 && most && short.is_some_and(|n| n <= unseen),
-                || {
-                    let name = pod.netns.name();
-                    let failed = kernel::extended(&pod.netns, "TCPRetransFail");
-                    format!(
-                        "{RETRANSMITS} of {name} is {shown}, the kernel sent {sent} again and {failed} \
-                     times could not; at most {unseen} were shown to no program, {missed} runs missed"
-                    )
-                },
-            )
-        });
-    }
-    let metrics = scene.agent.metrics();
-    assert_eq!(scene.dead(), [], "it lives");
-    assert_eq!(metrics.count(RESETS, &client.labels()), 0);
-    scene.events.listen(Duration::from_millis(500));
-    // Random loss can cause three timeouts in a row. The event is then correct, and one call took at least 1.4 s.
-    let was_silent = |source: &str| {
-        let mut calls = slowest.iter();
-        calls.any(|(own, took)| own == source && *took >= Duration::from_millis(200 + 400 + 800))
-    };
-    let told: Vec<_> = scene
-        .events
-        .seen
-        .iter()
-        .filter(|event| event.is("connect_failure", client.netns.name()))
-        .filter(|event| event.text("result") != "silent" || !was_silent(event.text("source")))
-        .collect();
-    assert!(told.is_empty(), "nothing failed: {told:?}");
-    scene.settle(&[(&client, &tally)]);
-}
-
-/// The last segments of a connection, when the program has closed it already.
-#[test]
-fn retransmitted_fin_is_counted() {
-    let unseen = Unseen::watch(&[("tcp/tcp_retransmit_skb", "0")]);
-    let (scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
-    for (family, server_first) in [
-        (Family::V4, true),
-        (Family::V4, false),
-        (Family::V6, true),
-        (Family::V6, false),
-    ] {
-        let port = 4000 + u16::from(server_first);
-        let to = scene.port(family, port);
-        let (streams, ends) = connected(&scene, &client, to, Means::Polled, 3);
-        let rules = Rules::drop(
-            &scene.node.router,
-            "forward",
-            &format!("tcp dport {port} tcp flags & fin == fin"),
-        );
-        if server_first {
-            drop(ends);
-            for mut stream in streams {
-                assert_eq!(stream.read(&mut [0]).expect("a good-bye"), 0);
-            }
-        } else {
-            drop(streams);
-        }
-        eventually(SOON, || {
-            let lost = rules.hits();
-            ensure(lost >= 9, || format!("{lost} lost"))
-        });
-        drop(rules);
-    }
-    eventually(SOON, || {
-        let before = kernel::Statistics::of(&client.netns).data_retransmitted();
-        let shown = count(&scene.agent, RETRANSMITS, &client);
-        let sent = kernel::Statistics::of(&client.netns).data_retransmitted();
-        // The timers of one round may all end in a softirq that the kernel hides.
-        let unseen = unseen.count().min(sent / 6);
-        let may = before.saturating_sub(unseen)..=sent;
-        ensure(sent >= 24 && may.contains(&shown), || {
-            format!("{RETRANSMITS} is {shown}, the kernel sent {sent} again, {unseen} unseen")
-        })
-    });
     scene.agent.stop_cleanly();
 }

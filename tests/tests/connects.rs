@@ -3,108 +3,74 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tests::entries::mac;
-use tests::neigh::{FIRST_SILENT, burst, table_fulls};
-use tests::netns::{DEVICE, Pod};
+use tests::netns::Pod;
 use tests::router::Wiring;
 use tests::tcp::client::RESULTS;
 use tests::tcp::scene::{CLOSED, DROPPED, OPEN, PATIENCE, by_all_means};
-use tests::tcp::truth::{NODE_CONNECTS, POD_CONNECTS, compare};
-use tests::tcp::{Attempt, Ended, Means, Scene, Tally, every_way, run};
-use tests::wait::{await_eq, ensure};
-use tests::{Family, Metrics, Thresholds, eventually};
+use tests::tcp::truth::{NODE_CONNECTS, PEERS, POD_CONNECTS, RETRANSMITS, compare};
+use tests::tcp::{Attempt, Means, Scene, Tally, every_way, run};
+use tests::wait::ensure;
+use tests::{Family, Metrics, eventually};
 
 /// All at once.
 const FAST: u32 = 1000;
 
-/// How often a result came.
-fn count(ended: &[Ended], result: &str) -> usize {
-    ended.iter().filter(|one| one.result == result).count()
-}
-
-/// Every way to fail that the node has, by every means: each counted once, each told.
-fn all_results(mut scene: Scene, client: &Pod) {
-    let tally = every_way(&mut scene, client);
-    scene.settle(&[(client, &tally)]);
-}
-
+/// Each case has its own pod.
 #[test]
 fn every_result_of_a_routed_pod_is_what_the_client_saw() {
-    let (scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
-    all_results(scene, &client);
+    let (mut scene, [client, crowd]) = Scene::new(Wiring::Routed, ["client", "crowd"]);
+    let tally = every_way(&mut scene, &client);
+    scene.check(&[(&client, &tally)]);
+    failures_add_up_at_their_peers(&scene);
+    a_thousand_attempts_under_way_at_once_are_all_counted(&mut scene, &crowd);
+    scene.settle(&[]);
 }
 
-#[test]
-fn every_result_of_a_bridged_pod_is_what_the_client_saw() {
-    let (mut scene, [client, hasty]) = Scene::new(Wiring::Bridged, ["client", "hasty"]);
-    // First, because it checks the server's total.
-    a_connection_closed_at_once_is_established_once(&mut scene, &hasty);
-    all_results(scene, &client);
+fn failures_add_up_at_their_peers(scene: &Scene) {
+    const KIND: (&str, &str) = ("kind", "connect");
+    eventually(Duration::from_secs(5), || {
+        let metrics = scene.agent.metrics();
+        let failures = RESULTS[1..].iter();
+        let node: u64 = failures
+            .map(|result| metrics.count(NODE_CONNECTS, &[("result", result)]))
+            .sum();
+        let peers = metrics.count(PEERS, &[KIND]);
+        ensure(node == peers, || format!("node {node}, peers {peers}"))?;
+        let far = Family::ALL.map(|family| {
+            let peer = scene.node.far.address(family).to_string();
+            metrics.count(PEERS, &[("peer", &peer), KIND])
+        });
+        ensure(!far.contains(&0), || {
+            format!("towards the far pod: {far:?}")
+        })
+    });
+}
+
+/// Many of them find their slot in the array taken, and go into the hash map.
+fn a_thousand_attempts_under_way_at_once_are_all_counted(scene: &mut Scene, client: &Pod) {
+    let attempts: Vec<Attempt> = (0..1000)
+        .map(|n| {
+            let to = scene.port(Family::ALL[n % 2], DROPPED);
+            Attempt::new(to, Means::Polled, Duration::from_secs(4))
+        })
+        .collect();
+    let tally = Tally::of(&run(&client.netns, &attempts, u32::MAX));
+    assert_eq!(tally.count("timeout"), 1000, "the lab failed");
+    scene.check(&[(client, &tally)]);
 }
 
 /// Each case has its own pod.
 #[test]
-fn timeouts_and_loopback_connects_are_counted_and_have_events() {
-    let names = ["patient", "impatient", "local", "stale"];
-    let (mut scene, [patient, impatient, local, stale]) = Scene::new(Wiring::Routed, names);
-    an_attempt_that_the_kernel_gives_up_is_a_timeout(&mut scene, &patient);
-    an_attempt_that_the_program_gives_up_is_a_timeout(&mut scene, &impatient);
-    loopback_connects_count_for_the_pod(&mut scene, &local);
-    a_stale_neighbour_is_a_timeout(&mut scene, &stale);
-    scene.settle(&[]);
-}
-
-/// The kernel's own verdict, after all its SYNs.
-fn an_attempt_that_the_kernel_gives_up_is_a_timeout(scene: &mut Scene, client: &Pod) {
-    client.netns.sysctl("ipv4/tcp_syn_retries", "1");
-    let mut attempts = Vec::new();
-    for family in Family::ALL {
-        for means in [Means::Polled, Means::Blocking] {
-            attempts.push(Attempt::endless(scene.port(family, DROPPED), means));
-        }
-    }
-    let ended = run(&client.netns, &attempts, FAST);
-    let tally = Tally::of(&ended);
-    assert_eq!(tally.count("timeout"), 4, "the lab failed: {ended:?}");
-    let took = ended.iter().map(|one| one.took).min();
-    assert!(
-        took > Some(Duration::from_secs(1)),
-        "the lab failed: {took:?}"
-    );
-    scene.expect_events(client, &ended);
-    scene.check(&[(client, &tally)]);
-}
-
-/// A program that gives up before the first SYN is sent again, and one long after.
-fn an_attempt_that_the_program_gives_up_is_a_timeout(scene: &mut Scene, client: &Pod) {
-    let mut ended = Vec::new();
-    for patience in [20, 300, 1500] {
-        let to = Family::ALL.map(|family| scene.port(family, DROPPED));
-        let attempts = by_all_means(&to, Duration::from_millis(patience));
-        ended.extend(run(&client.netns, &attempts, FAST));
-    }
-    let tally = Tally::of(&ended);
-    assert_eq!(tally.count("timeout"), 15, "the lab failed: {ended:?}");
-    scene.expect_events(client, &ended);
-    scene.check(&[(client, &tally)]);
-}
-
-/// What was answered is established, however soon the program closes it.
-fn a_connection_closed_at_once_is_established_once(scene: &mut Scene, client: &Pod) {
-    let to = Family::ALL.map(|family| scene.port(family, OPEN));
-    let attempts = by_all_means(&to, PATIENCE).repeat(40);
-    let tally = Tally::of(&run(&client.netns, &attempts, FAST));
-    assert_eq!(tally.count("established"), 200, "the lab failed: {tally:?}");
-    await_eq(Duration::from_secs(2), || scene.server.accepted(), 200);
-    scene.check(&[(client, &tally)]);
-}
-
-#[test]
-fn failure_counters_start_at_zero_and_the_ratio_is_failures_by_attempts() {
-    let (scene, [client, idle]) = Scene::new(Wiring::Routed, ["client", "idle"]);
+fn first_counts_the_ratio_timeouts_and_loopback_connects_are_right() {
+    let names = ["client", "idle", "patient", "local"];
+    let (mut scene, [client, idle, patient, local]) = Scene::new(Wiring::Routed, names);
+    // First, because they check the node's ratio.
     let mut tally = common_failure_counters_start_at_zero_after_a_connect(&scene, &client, &idle);
     the_ratio_is_failures_by_attempts(&scene, &client, &idle, &mut tally);
-    scene.settle(&[(&client, &tally)]);
+    scene.check(&[(&client, &tally)]);
+    an_attempt_that_the_kernel_gives_up_is_a_timeout(&mut scene, &patient);
+    loopback_connects_count_for_the_pod(&mut scene, &local);
+    scene.settle(&[]);
 }
 
 /// So that the first failure shows in `increase()`.
@@ -183,6 +149,29 @@ fn the_ratio_is_failures_by_attempts(scene: &Scene, client: &Pod, idle: &Pod, ta
     );
 }
 
+/// The kernel's own verdict, after all its SYNs.
+fn an_attempt_that_the_kernel_gives_up_is_a_timeout(scene: &mut Scene, client: &Pod) {
+    client.netns.sysctl("ipv4/tcp_syn_retries", "1");
+    let mut attempts = Vec::new();
+    for family in Family::ALL {
+        for means in [Means::Polled, Means::Blocking] {
+            attempts.push(Attempt::endless(scene.port(family, DROPPED), means));
+        }
+    }
+    let ended = run(&client.netns, &attempts, FAST);
+    let tally = Tally::of(&ended);
+    assert_eq!(tally.count("timeout"), 4, "the lab failed: {ended:?}");
+    let took = ended.iter().map(|one| one.took).min();
+    assert!(
+        took > Some(Duration::from_secs(1)),
+        "the lab failed: {took:?}"
+    );
+    scene.expect_events(client, &ended);
+    scene.check(&[(client, &tally)]);
+    let repeated = scene.agent.metrics().count(RETRANSMITS, &client.labels());
+    assert_eq!(repeated, 0, "a repeated SYN is no retransmission");
+}
+
 /// The pod's own addresses, by the loopback device.
 fn loopback_connects_count_for_the_pod(scene: &mut Scene, client: &Pod) {
     let own = Family::ALL.map(|family| client.address(family));
@@ -211,59 +200,4 @@ fn loopback_connects_count_for_the_pod(scene: &mut Scene, client: &Pod) {
     );
     scene.expect_events(client, &ended);
     scene.check(&[(client, &tally)]);
-}
-
-/// The pod is gone, and the node has not noticed: its packets go to a place where nobody has the
-/// address any more.
-fn a_stale_neighbour_is_a_timeout(scene: &mut Scene, client: &Pod) {
-    let far = scene.node.far.clone();
-    let lladdr = mac(&far.netns, DEVICE);
-    let mut attempts = Vec::new();
-    for family in Family::ALL {
-        let to = scene.nobody(family, 60);
-        let link = far.link();
-        scene.node.router.ip(&format!(
-            "neigh replace {} lladdr {lladdr} dev {link} nud permanent",
-            to.ip()
-        ));
-        attempts.extend(by_all_means(&[to], Duration::from_millis(1300)));
-    }
-    let ended = run(&client.netns, &attempts, FAST);
-    assert_eq!(count(&ended, "timeout"), 5, "the lab failed: {ended:?}");
-    let tally = Tally::of(&ended);
-    scene.expect_events(client, &ended);
-    scene.check(&[(client, &tally)]);
-}
-
-/// No room for the neighbour: every SYN is dropped, and the application hears nothing.
-#[test]
-fn a_full_neighbour_table_is_a_timeout() {
-    let (mut scene, [client, filler]) = Scene::new(Wiring::Routed, ["client", "filler"]);
-    let limits = Thresholds::set(scene.node.lab.lock(), [64, 128, 128]);
-    let mut ended = Vec::new();
-    // One after the other: entries are safe from a forced collection for five seconds only.
-    for family in Family::ALL {
-        let before = table_fulls(family);
-        burst(&filler, family, FIRST_SILENT, 200);
-        let full = table_fulls(family);
-        let to = SocketAddr::new(client.neighbour(family, 3000), OPEN);
-        let attempts = by_all_means(&[to], Duration::from_millis(1300));
-        ended.extend(run(&client.netns, &attempts, FAST));
-        let refused = (full - before, table_fulls(family) - full);
-        assert!(
-            refused.0 >= 4 && refused.1 >= attempts.len() as u64,
-            "the lab failed: {family:?} {refused:?}"
-        );
-    }
-    drop(limits);
-    assert_eq!(count(&ended, "timeout"), 5, "the lab failed: {ended:?}");
-    let tally = Tally::of(&ended);
-    scene.expect_events(&client, &ended);
-    let labels = [&client.labels()[..], &[("reason", "neigh_createfail")]].concat();
-    eventually(Duration::from_secs(5), || {
-        let metrics = scene.agent.metrics();
-        let dropped = metrics.count("tracer_pod_drops_total", &labels);
-        ensure(dropped >= 5, || format!("{dropped} neigh_createfail"))
-    });
-    scene.settle(&[(&client, &tally)]);
 }

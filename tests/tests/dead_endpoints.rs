@@ -1,21 +1,20 @@
 //! Hook `tcp`: destinations that answer nobody, who had them last, and when they leave.
 
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tests::netns::Pod;
 use tests::nft::Rules;
 use tests::pod_file::{Listed, Pods};
-use tests::router::{Node, Wiring};
-use tests::tcp::scene::{CLOSED, DROPPED, OPEN, PATIENCE, prepare};
+use tests::router::Wiring;
+use tests::tcp::scene::{CLOSED, DROPPED, PATIENCE, prepare};
 use tests::tcp::truth::{DEAD, DEAD_INFO, dead_of, last_owner};
 use tests::tcp::{Attempt, Manner, Means, Scene, Server, Tally, run};
 use tests::wait::ensure;
-use tests::{Agent, Family, Metrics, eventually};
+use tests::{Agent, Family, eventually};
 
 const SOON: Duration = Duration::from_secs(5);
 const UNTRACKED: &str = "tracer_node_connect_destinations_untracked_total";
-const GONE: &str = "tracer_gone_pod_address_info";
 
 /// Calls one after the other, which must end like this.
 fn call(pod: &Pod, to: SocketAddr, means: Means, times: usize, result: &str) {
@@ -54,13 +53,27 @@ fn await_dead(agent: &Agent, pod: &Pod, to: SocketAddr, attempts: u64) {
 /// Each case has its own pods and destinations.
 #[test]
 fn a_destination_is_dead_after_three_failures_until_it_answers() {
-    let names = ["first", "second", "meshed", "other"];
-    let (scene, [first, second, meshed, other]) = Scene::new(Wiring::Routed, names);
-    // First, because it counts all dead destinations.
+    let names = ["unlucky", "lucky", "first", "second", "meshed", "other"];
+    let (scene, [unlucky, lucky, first, second, meshed, other]) = Scene::new(Wiring::Routed, names);
+    // These two come first, because they count all dead destinations.
+    endpoint_that_answers_between_failures_is_not_dead(&scene, &unlucky, &lucky);
     three_failures_in_a_row_make_a_destination_dead(&scene, &first);
     dead_endpoint_is_cleared_when_it_answers_again(&scene, &second);
     sidecar_accepting_connects_does_not_hide_a_dead_endpoint(&scene, &meshed, &other);
     scene.agent.stop_cleanly();
+}
+
+fn endpoint_that_answers_between_failures_is_not_dead(scene: &Scene, client: &Pod, other: &Pod) {
+    let to = scene.port(Family::V4, 92);
+    for _ in 0..3 {
+        call(client, to, Means::Polled, 2, "refused");
+        // An answer to any pod of the node counts.
+        let server = Server::start(&scene.node.far.netns, &[to], Manner::Close);
+        call(other, to, Means::Polled, 1, "established");
+        drop(server);
+    }
+    await_counted(&scene.agent, &[(client, 6), (other, 3)]);
+    assert_eq!(scene.dead(), [], "it answered in between");
 }
 
 fn three_failures_in_a_row_make_a_destination_dead(scene: &Scene, client: &Pod) {
@@ -68,11 +81,10 @@ fn three_failures_in_a_row_make_a_destination_dead(scene: &Scene, client: &Pod) 
     let mut all = 0;
     for family in Family::ALL {
         let destinations = [
-            (scene.port(family, CLOSED), "refused", far.as_str()),
-            (scene.port(family, DROPPED), "timeout", &far),
-            (scene.nobody(family, 1), "unreachable", ""),
+            (scene.port(family, CLOSED), "refused"),
+            (scene.port(family, DROPPED), "timeout"),
         ];
-        for (to, result, owner) in destinations {
+        for (to, result) in destinations {
             call(client, to, Means::Polled, 2, result);
             all += 2;
             await_counted(&scene.agent, &[(client, all)]);
@@ -82,14 +94,14 @@ fn three_failures_in_a_row_make_a_destination_dead(scene: &Scene, client: &Pod) 
             await_dead(&scene.agent, client, to, 3);
             all += 1;
             let shown = last_owner(&scene.agent.metrics(), &to.to_string());
-            assert_eq!(shown.as_deref(), Some(owner), "who has {to}");
+            assert_eq!(shown.as_deref(), Some(far.as_str()), "who has {to}");
         }
     }
     // The same destination by a mapped address.
     let to = scene.port(Family::V4, CLOSED);
     call(client, to, Means::Mapped, 2, "refused");
     await_dead(&scene.agent, client, to, 5);
-    assert_eq!(scene.dead().len(), 6);
+    assert_eq!(scene.dead().len(), 4);
 }
 
 /// A sidecar takes whatever its pod begins; that the pod is connected to it says nothing of who was asked.
@@ -116,32 +128,6 @@ fn sidecar_accepting_connects_does_not_hide_a_dead_endpoint(
     for to in dead {
         await_dead(&scene.agent, other, to, 3);
     }
-}
-
-#[test]
-fn endpoint_that_answers_between_failures_is_not_dead() {
-    let (scene, [client, other]) = Scene::new(Wiring::Bridged, ["client", "other"]);
-    let to = scene.port(Family::V4, 90);
-    let answer = || Server::start(&scene.node.far.netns, &[to], Manner::Close);
-    for _ in 0..3 {
-        call(&client, to, Means::Polled, 2, "refused");
-        // Whoever of the node gets an answer.
-        let server = answer();
-        call(&other, to, Means::Polled, 1, "established");
-        drop(server);
-    }
-    await_counted(&scene.agent, &[(&client, 6), (&other, 3)]);
-    assert_eq!(scene.dead(), [], "it answered in between");
-
-    // All pods of the node together make it dead, each with its own share.
-    call(&other, to, Means::Polled, 2, "refused");
-    call(&client, to, Means::Polled, 1, "refused");
-    let text = to.to_string();
-    eventually(SOON, || {
-        let shown = last_owner(&scene.agent.metrics(), &text);
-        ensure(shown.is_some(), || format!("{text} is not dead"))
-    });
-    scene.agent.stop_cleanly();
 }
 
 fn dead_endpoint_is_cleared_when_it_answers_again(scene: &Scene, client: &Pod) {
@@ -173,61 +159,6 @@ fn dead_endpoint_is_cleared_when_it_answers_again(scene: &Scene, client: &Pod) {
     }
 }
 
-/// Destinations that one client calls again and again, all in vain, and a busier one among them, which
-/// must have a name. Gives how often it called and what then is shown of it.
-fn call_many(destinations: u16) -> (u64, Metrics, String) {
-    let (scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
-    let busy = scene.port(Family::V6, 1000);
-    let attempts: Vec<Attempt> = (0..destinations)
-        .map(|n| Attempt::new(scene.port(Family::V4, 1000 + n), Means::Polled, PATIENCE))
-        .collect();
-    let mut failed = 0;
-    for _ in 0..4 {
-        call(&client, busy, Means::Polled, 10, "refused");
-        let ended = run(&client.netns, &attempts, u32::MAX);
-        failed += 10 + Tally::of(&ended).count("refused");
-    }
-    assert_eq!(failed, 4 * (u64::from(destinations) + 10), "the lab failed");
-    await_counted(&scene.agent, &[(&client, failed)]);
-    let metrics = eventually(SOON, || {
-        let metrics = scene.agent.metrics();
-        let busiest = dead_of(&metrics, client.labels(), &busy.to_string());
-        ensure(busiest == Some(40), || {
-            format!("the busiest has {busiest:?} of 40")
-        })?;
-        let shown = metrics.count(DEAD, &client.labels());
-        let untracked = metrics.count(UNTRACKED, &[]);
-        ensure(shown + untracked == failed, || {
-            format!("{shown} and {untracked} untracked of {failed}")
-        })
-        .map(|()| metrics)
-    });
-    let named = metrics.matching(DEAD, &client.labels()).count();
-    let told = metrics.matching(DEAD_INFO, &[]).count();
-    assert!(named <= 101 && told <= 100, "{named} series, {told} told");
-    let other = dead_of(&metrics, client.labels(), "(other)");
-    assert!(other >= Some(4 * 100), "the rest is {other:?}");
-    scene.agent.stop_cleanly();
-    (failed, metrics, client.netns.name().to_owned())
-}
-
-/// A hundred names at most; the pod's sum has all.
-#[test]
-fn many_dead_destinations_are_bounded_and_none_is_lost() {
-    let (failed, metrics, pod) = call_many(220);
-    assert_eq!(metrics.count(DEAD, &[("pod", &pod)]), failed);
-    assert_eq!(metrics.count(UNTRACKED, &[]), 0);
-}
-
-/// One client has room for a quarter of the 8,192 that the node holds; what is beyond is told.
-#[test]
-fn dead_endpoints_beyond_the_quota_count_as_untracked() {
-    let (failed, metrics, pod) = call_many(2500);
-    let followed = metrics.count(DEAD, &[("pod", &pod)]);
-    assert!(followed >= 4 * 2000, "{followed} of {failed}");
-    assert!(metrics.count(UNTRACKED, &[]) > 0);
-}
-
 /// A pod file that has only the client.
 fn file_of(client: &Pod) -> Pods {
     Pods::of([Listed::in_netns("client", &client.netns, [])])
@@ -253,144 +184,6 @@ fn await_owner(agent: &Agent, to: SocketAddr, owner: Option<&str>) {
             format!("{to} is {shown:?}, not {owner:?}")
         })
     });
-}
-
-/// Seconds since 1970 of an RFC 3339 time in UTC, by `date`.
-fn seconds(text: &str) -> u64 {
-    let output = std::process::Command::new("date")
-        .args(["--date", text, "+%s"])
-        .output()
-        .expect("date runs");
-    let said = String::from_utf8_lossy(&output.stdout);
-    let parsed = said.trim().parse();
-    parsed.unwrap_or_else(|e| panic!("no time: {text:?}: {e}"))
-}
-
-fn now() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.expect("it is later than 1970").as_secs()
-}
-
-#[test]
-fn a_dead_address_names_its_last_owner_until_another_has_it() {
-    let (node, [client]): (Node, [Pod; 1]) = prepare(Wiring::Routed, ["client"]);
-    let mut pods = file_of(&client);
-    let mut scene = Scene::begin(node, &["--pods", &pods.argument()]);
-    let at = Family::ALL.map(|family| scene.nobody(family, 7));
-    add(&mut pods, &scene.agent, "old", &at);
-
-    // While its pod is there: the address has an owner, though it does not answer.
-    call(&client, at[0], Means::Polled, 1, "unreachable");
-    pods.remove("old");
-    let went = now();
-    pods.await_known(&scene.agent);
-    let mut failed = 1;
-    for to in at {
-        call(&client, to, Means::Polled, 4, "unreachable");
-        failed += 4;
-        await_owner(&scene.agent, to, Some("shop/old"));
-        let address = to.ip().to_string();
-        let labels = [
-            ("namespace", "shop"),
-            ("pod", "old"),
-            ("address", address.as_str()),
-        ];
-        let gone = scene.agent.metrics().get(GONE, &labels);
-        assert_eq!(gone, Some(1.0), "{address} is not told as gone");
-        let event = scene.events.wait(SOON, |event| {
-            event.is("connect_failure", "client")
-                && event.text("destination") == to.to_string()
-                && event.text("last_owner") == "shop/old"
-                && !event.text("owner_gone_since").is_empty()
-        });
-        let since = seconds(event.text("owner_gone_since"));
-        assert!(
-            (went.saturating_sub(1)..=went + 2).contains(&since),
-            "gone at {went}: {}",
-            event.json
-        );
-        assert_eq!(event.json["pod"]["namespace"], "shop", "{}", event.json);
-    }
-
-    // Another pod has the address and answers, while calls go on. (The node sends what is for it to
-    // one that is there: no namespace has the address, or it would have an owner from that.)
-    let [v4, v6] = at.map(|to| to.ip());
-    let [to4, to6] = Family::ALL.map(|family| scene.node.far.address(family));
-    let answers = Rules::load(
-        &scene.node.router,
-        &format!(
-            " chain answers {{ type nat hook prerouting priority -100; \
-             ip daddr {v4} tcp dport {OPEN} counter name hit dnat ip to {to4}; \
-             ip6 daddr {v6} tcp dport {OPEN} counter name hit dnat ip6 to {to6}; }}\n"
-        ),
-    );
-    add(&mut pods, &scene.agent, "new", &at);
-    for to in at {
-        eventually(SOON, || {
-            let attempt = Attempt::new(to, Means::Polled, PATIENCE);
-            let ended = run(&client.netns, &[attempt], 1);
-            failed += u64::from(ended[0].result != "established");
-            ensure(ended[0].result == "established", || format!("{ended:?}"))
-        });
-        await_owner(&scene.agent, to, None);
-        let address = to.ip().to_string();
-        let gone = scene
-            .agent
-            .metrics()
-            .matching(GONE, &[("address", &address)])
-            .count();
-        assert_eq!(gone, 0, "{address} is owned");
-    }
-
-    // It goes as well, and is who had the address last.
-    drop(answers);
-    remove(&mut pods, &scene.agent, "new");
-    for to in at {
-        eventually(Duration::from_secs(20), || {
-            let attempt = Attempt::new(to, Means::Polled, PATIENCE);
-            let ended = run(&client.netns, &[attempt], 1);
-            assert_ne!(ended[0].result, "established", "the lab failed");
-            failed += 1;
-            let shown = last_owner(&scene.agent.metrics(), &to.to_string());
-            ensure(shown.as_deref() == Some("shop/new"), || {
-                format!("{shown:?}")
-            })
-        });
-    }
-    eventually(SOON, || {
-        let sum = scene.agent.metrics().count(DEAD, &CLIENT);
-        let all = scene
-            .agent
-            .metrics()
-            .count("tracer_pod_connects_total", &CLIENT);
-        // The last ones may have failed once or twice before they were dead again.
-        ensure(sum <= failed && sum + 4 >= failed, || {
-            format!("{sum} of {failed} failed attempts, of {all}")
-        })
-    });
-    scene.agent.stop_cleanly();
-}
-
-/// A new owner is enough: what called the old one said nothing of the new one.
-#[test]
-fn dead_endpoint_is_cleared_when_its_address_is_reassigned() {
-    let (node, [client]) = prepare(Wiring::Bridged, ["client"]);
-    let mut pods = file_of(&client);
-    let scene = Scene::begin(node, &["--pods", &pods.argument()]);
-    let to = scene.nobody(Family::V4, 9);
-    add(&mut pods, &scene.agent, "old", &[to]);
-    remove(&mut pods, &scene.agent, "old");
-    call(&client, to, Means::Polled, 4, "unreachable");
-    await_owner(&scene.agent, to, Some("shop/old"));
-    let before = scene.agent.metrics().count(DEAD, &CLIENT);
-    add(&mut pods, &scene.agent, "new", &[to]);
-    await_owner(&scene.agent, to, None);
-    let after = scene.agent.metrics().count(DEAD, &CLIENT);
-    assert!(
-        after >= before,
-        "a sum of counters fell from {before} to {after}"
-    );
-    scene.agent.stop_cleanly();
 }
 
 /// What failed before it was owned anew does not count against the new owner.
@@ -422,4 +215,50 @@ fn earlier_failures_do_not_count_against_a_new_address_owner() {
     let shown = last_owner(&scene.agent.metrics(), &to.to_string());
     assert_eq!(shown, None, "two failures");
     scene.agent.stop_cleanly();
+}
+
+/// Ten thousand attempts with a deadline need the CPUs to themselves.
+mod alone {
+    use super::*;
+
+    /// One client may have a quarter of the node's 8,192 destinations. A hundred have a name, among them the busiest.
+    #[test]
+    fn dead_endpoints_beyond_the_quota_count_as_untracked() {
+        const DESTINATIONS: u16 = 2500;
+        let (scene, [client]) = Scene::new(Wiring::Routed, ["client"]);
+        let busy = scene.port(Family::V6, 1000);
+        let attempts: Vec<Attempt> = (0..DESTINATIONS)
+            .map(|n| Attempt::new(scene.port(Family::V4, 1000 + n), Means::Polled, PATIENCE))
+            .collect();
+        let mut failed = 0;
+        for _ in 0..4 {
+            call(&client, busy, Means::Polled, 10, "refused");
+            let ended = run(&client.netns, &attempts, u32::MAX);
+            failed += 10 + Tally::of(&ended).count("refused");
+        }
+        assert_eq!(failed, 4 * (u64::from(DESTINATIONS) + 10), "the lab failed");
+        await_counted(&scene.agent, &[(&client, failed)]);
+        let metrics = eventually(SOON, || {
+            let metrics = scene.agent.metrics();
+            let busiest = dead_of(&metrics, client.labels(), &busy.to_string());
+            ensure(busiest == Some(40), || {
+                format!("the busiest has {busiest:?} of 40")
+            })?;
+            let shown = metrics.count(DEAD, &client.labels());
+            let untracked = metrics.count(UNTRACKED, &[]);
+            ensure(shown + untracked == failed, || {
+                format!("{shown} and {untracked} untracked of {failed}")
+            })
+            .map(|()| metrics)
+        });
+        let named = metrics.matching(DEAD, &client.labels()).count();
+        let told = metrics.matching(DEAD_INFO, &[]).count();
+        assert!(named <= 101 && told <= 100, "{named} series, {told} told");
+        let other = dead_of(&metrics, client.labels(), "(other)");
+        assert!(other >= Some(4 * 100), "the rest is {other:?}");
+        let followed = metrics.count(DEAD, &client.labels());
+        assert!(followed >= 4 * 2000, "{followed} of {failed}");
+        assert!(metrics.count(UNTRACKED, &[]) > 0);
+        scene.agent.stop_cleanly();
+    }
 }

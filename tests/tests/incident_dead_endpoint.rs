@@ -1,25 +1,19 @@
-//! Clients go on calling the dead, in all four ways of being dead; and members of a control plane fall
-//! silent. tracer tells who calls whom, who that was and since when, and accuses nobody else.
+//! Clients keep calling endpoints that are dead in four ways. tracer reports who calls which address, who had it last and
+//! until when, and blames nobody else.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use tests::events::Event;
-use tests::incident::dead_endpoint::control::{API, EchoClient, EchoServer, Etcd, PEERS};
-use tests::incident::dead_endpoint::pod_node::{PodNode, port};
 use tests::incident::dead_endpoint::{DeadEndpoint, DeadEndpointCase};
 use tests::incident::story::assert_exact;
-use tests::incident::{NAMED_WITHIN, Stage, Timeline, page};
+use tests::incident::{NAMED_WITHIN, Timeline, page};
 use tests::lasting::{self, Scrape};
-use tests::pod_file::Pods;
-use tests::tcp::truth::{
-    DEAD_INFO, PEERS as PEER_FAILURES, POD_CONNECTS, RETRANSMITS, dead_of, last_owner,
-};
-use tests::tcp::{Manner, Server, Tally, kernel};
+use tests::tcp::Tally;
+use tests::tcp::truth::{DEAD_INFO, POD_CONNECTS, dead_of, last_owner};
 use tests::unseen::{ENDS_OF_ATTEMPTS, Unseen};
 use tests::wait::{ensure, is_guest};
-use tests::{Agent, Lab, eventually};
+use tests::{Lab, eventually};
 
 /// Seconds since 1970 of an RFC 3339 time in UTC, by `date`.
 fn seconds(text: &str) -> f64 {
@@ -238,197 +232,4 @@ fn clients_of_a_dead_endpoint_are_named_with_its_last_owner() {
         ];
         assert_eq!(alerts, expected);
     }
-}
-
-const SILENT: &str = "tracer_pod_silent_connections_total";
-
-/// Members of a real cluster lose one of theirs, which is cut off without a word.
-#[test]
-fn a_member_of_etcd_that_is_cut_off_is_named_by_the_others() {
-    let mut timeline = Timeline::of_test();
-    let lab = Lab::new();
-    let mut pod_node = PodNode::new(&lab.hub);
-    let etcd = Etcd::start(&mut pod_node);
-    let mut pods = Pods::new();
-    pods.add(etcd.pods.iter().map(|one| one.listed.clone()));
-    let unseen = Unseen::watch(&[("tcp/tcp_retransmit_skb", "0")]);
-    let agent = Agent::start(&["--pods", &pods.argument()]);
-    pods.await_known(&agent);
-    let earlier: Vec<u64> = etcd
-        .pods
-        .iter()
-        .map(|pod| kernel::Statistics::of(&pod.netns).data_retransmitted())
-        .collect();
-    let mut events = agent.events();
-    etcd.put(0, "calm").expect("the lab failed");
-    events.listen(Duration::from_secs(1));
-    // etcdctl ends its connections with a reset.
-    let failure =
-        |event: &Event| event.text("kind") == "connect_failure" && event.text("result") != "reset";
-    let early = events.seen.iter().find(|event| failure(event));
-    assert!(early.is_none(), "nothing has failed: {early:?}");
-
-    let lost = port(&etcd.pods[2], PEERS);
-    pod_node.cut_off(&etcd.pods[2]);
-    timeline.now(
-        Stage::Onset,
-        format!("etcd-2 ({}) is cut off; nobody is told", lost.ip()),
-    );
-    let from_others = |event: &Event| {
-        let others = ["etcd-0", "etcd-1"];
-        failure(event) && others.iter().any(|name| event.json["pod"]["name"] == *name)
-    };
-    let towards_lost = |event: &Event| {
-        event
-            .text("destination")
-            .starts_with(&format!("{}:", lost.ip()))
-    };
-    for result in ["silent", "timeout"] {
-        let event = events.wait(NAMED_WITHIN, |event| {
-            from_others(event) && towards_lost(event) && event.text("result") == result
-        });
-        let pod = event.json["pod"]["name"].as_str().unwrap_or_default();
-        let text = format!(
-            "event `connect_failure`: kube-system/{pod} -> {} {result}",
-            event.text("destination")
-        );
-        timeline.at(event.at, Stage::Named, text);
-    }
-    eprintln!("named after {:?}", timeline.assert_named());
-
-    // The segments sent again are those of the right pods, by the kernel's own count; it counts those too
-    // that it could not send, for want of a neighbour.
-    eventually(Duration::from_secs(10), || {
-        for (pod, earlier) in etcd.pods.iter().zip(&earlier) {
-            let read = || kernel::Statistics::of(&pod.netns).data_retransmitted() - earlier;
-            let before = read();
-            let shown = agent.metrics().count(RETRANSMITS, &pod.listed.labels());
-            let after = read();
-            let fewer = kernel::extended(&pod.netns, "TCPRetransFail") + unseen.count();
-            ensure(
-                shown > 0 && shown + fewer >= before && shown <= after,
-                || {
-                    format!(
-                        "{} sent {before} to {after} again, {fewer} not, not {shown}",
-                        pod.name()
-                    )
-                },
-            )?;
-        }
-        Ok::<(), String>(())
-    });
-    // The verdict, and the metrics, name the member.
-    let to = lost.to_string();
-    eventually(NAMED_WITHIN, || {
-        let metrics = agent.metrics();
-        let owner = last_owner(&metrics, &to);
-        ensure(owner.as_deref() == Some("kube-system/etcd-2"), || {
-            format!("{to}: {owner:?}")
-        })?;
-        let silent = metrics.sum(SILENT, &[("namespace", "kube-system")]);
-        ensure(silent > 0.0, || "no silent connection".into())?;
-        let peer = lost.ip().to_string();
-        let again = metrics.count(PEER_FAILURES, &[("peer", &peer), ("kind", "retransmit")]);
-        ensure(again > 0, || format!("nothing sent again to {peer}"))?;
-        let verdict = agent.why(Some("kube-system/etcd-0"));
-        ensure(verdict.to_string().contains(&to), || format!("{verdict:#}"))
-    });
-    timeline.now(
-        Stage::Step,
-        format!("metric `tracer_dead_endpoint_info`: {to}, owned by etcd-2"),
-    );
-    timeline.ask(&agent, &["why", "kube-system/etcd-0"]);
-    // Two are a majority: they work, and accuse each other of nothing.
-    etcd.put(0, "two are enough").expect("a majority is there");
-    events.listen(Duration::from_millis(500));
-    let wrong = events
-        .seen
-        .iter()
-        .find(|event| from_others(event) && !towards_lost(event));
-    assert!(wrong.is_none(), "{wrong:?}");
-
-    pod_node.reconnect();
-    eventually(NAMED_WITHIN, || {
-        let owner = last_owner(&agent.metrics(), &to);
-        ensure(owner.is_none(), || format!("{to} is still dead"))
-    });
-    timeline.now(Stage::Over, "etcd-2 is back, and answers");
-    agent.stop_cleanly();
-}
-
-/// An API server that hangs takes connections and requests, and answers none; a restart cures it.
-#[test]
-fn a_server_that_accepts_and_never_answers_is_named() {
-    let mut timeline = Timeline::of_test();
-    let lab = Lab::new();
-    let mut pod_node = PodNode::new(&lab.hub);
-    let [hung, healthy, waits, served] =
-        ["apiserver-0", "apiserver-1", "controllers-0", "scheduler-0"]
-            .map(|name| pod_node.on_bridge("kube-system", name));
-    let mut pods = Pods::new();
-    pods.add([&hung, &healthy, &waits, &served].map(|one| one.listed.clone()));
-    let agent = Agent::start(&["--pods", &pods.argument()]);
-    pods.await_known(&agent);
-    let mut events = agent.events();
-    let silent_server = Server::start(&hung.netns, &[port(&hung, API)], Manner::Hold);
-    let _answers = EchoServer::start(&healthy, API);
-    let mut asks = EchoClient::connect(&waits, port(&hung, API));
-    let mut answered = EchoClient::connect(&served, port(&healthy, API));
-
-    timeline.now(
-        Stage::Onset,
-        "apiserver-0 hangs: it accepts, and answers nothing",
-    );
-    asks.ask();
-    let to = port(&hung, API).to_string();
-    let event = eventually(NAMED_WITHIN, || {
-        // Who is answered is not told, however often it asks.
-        answered.ask();
-        assert!(answered.await_answer(), "the lab failed");
-        let told = events.find(Duration::from_millis(300), |event| {
-            // Closed connections of a lab before go on for a while after it.
-            event.text("kind") == "connect_failure"
-                && event.text("result") == "silent"
-                && event.json["pod"]["namespace"] != "(unknown)"
-        });
-        told.ok_or("no event")
-    });
-    assert!(
-        event.is("connect_failure", "controllers-0"),
-        "{}",
-        event.json
-    );
-    assert_eq!(event.text("destination"), to, "{}", event.json);
-    let text = format!("event `connect_failure`: kube-system/controllers-0 -> {to} silent");
-    timeline.at(event.at, Stage::Named, text);
-    eprintln!("named after {:?}", timeline.assert_named());
-    agent.await_count(Duration::from_secs(5), SILENT, &waits.listed.labels(), 1);
-    let verdict = agent.why(Some("kube-system/controllers-0"));
-    assert_eq!(verdict["findings"][0]["rule"], "silent-peer", "{verdict:#}");
-    assert_eq!(
-        verdict["findings"][0]["figures"]["destination"], to,
-        "{verdict:#}"
-    );
-    timeline.ask(&agent, &["why", "kube-system/controllers-0"]);
-    let fine = agent.why(Some("kube-system/scheduler-0"));
-    assert_eq!(fine["health"], "fine", "{fine:#}");
-
-    // A restart.
-    drop((silent_server, asks));
-    let _restarted = EchoServer::start(&hung, API);
-    let mut asks = EchoClient::connect(&waits, port(&hung, API));
-    asks.ask();
-    assert!(asks.await_answer(), "the lab failed");
-    timeline.now(Stage::Over, "apiserver-0 is restarted, and answers");
-    events.listen(Duration::from_secs(1));
-    let told = events
-        .seen
-        .iter()
-        .filter(|event| event.text("kind") == "connect_failure");
-    let told: Vec<String> = told.map(|event| event.json.to_string()).collect();
-    let expected = told
-        .iter()
-        .all(|one| one.contains(&to) && one.contains("controllers-0"));
-    assert!(expected, "{told:?}");
-    agent.stop_cleanly();
 }

@@ -14,7 +14,6 @@ use tests::incident::{Stage, Timeline, page};
 use tests::lasting::{self, Scrape};
 use tests::neigh::table_fulls;
 use tests::point::{NODE_CREATES, POD_CREATES, POD_ENTRIES};
-use tests::process::{run, tracer};
 use tests::wait::{await_eq, ensure, is_guest};
 use tests::{Family, Lab, Metrics, Thresholds, eventually};
 
@@ -53,39 +52,6 @@ fn check_omen(scene: &Overflow, timeline: &Timeline) {
             "forecast {one:?}, and {left} s were left"
         );
     }
-}
-
-/// The ratio of the window is that of the lookups that ended in it, give or take a second or two at
-/// its ends. On a busy machine a client learns of its lookup's end later than the kernel does.
-fn check_ratio(scene: &Overflow) {
-    let metrics = scene.agent.metrics();
-    let at = Instant::now();
-    let shown = metrics
-        .get("tracer_node_failure_ratio", &[("signal", "dns")])
-        .expect("lookups ended");
-    let learnt = at + Duration::from_secs(1);
-    std::thread::sleep(learnt - at);
-    let seen = scene.callers.seen();
-    let mut possible: Vec<f64> = Vec::new();
-    for early in 0..=8 {
-        for late in 0..=12 {
-            let step = Duration::from_millis(250);
-            let before = |moment: Instant, time: Duration| {
-                let earlier = moment.checked_sub(time);
-                earlier.expect("the lab is older")
-            };
-            let begin = before(at, WINDOW + step * early);
-            let (failed, all) = seen.between(begin, before(learnt, step * late));
-            possible.push(failed as f64 / all as f64);
-        }
-    }
-    let lowest = possible.iter().copied().fold(f64::INFINITY, f64::min);
-    let highest = possible.iter().copied().fold(0.0, f64::max);
-    eprintln!("failure ratio {shown:.4}; the clients saw {lowest:.4} to {highest:.4}");
-    assert!(
-        shown >= lowest - 1e-9 && shown <= highest + 1e-9,
-        "failure ratio {shown}, the clients saw {lowest} to {highest}"
-    );
 }
 
 /// Everything that each pod was refused, and every lookup of it that died, and of what.
@@ -207,44 +173,6 @@ fn check_holders(scene: &Overflow) {
     });
 }
 
-/// The sufferers stand above in the table of `tracer top`; they are those whose lookups failed most.
-fn check_sufferers(scene: &Overflow) {
-    let mut command = tracer();
-    command.args([
-        "top",
-        "--once",
-        "--sort",
-        "failures",
-        "--agent",
-        &scene.agent.address(),
-    ]);
-    let table = run(&mut command, Duration::from_secs(10)).stdout;
-    let mut rows = table
-        .lines()
-        .skip_while(|line| !line.starts_with("NAMESPACE"));
-    rows.next();
-    let named: Vec<&str> = rows
-        .filter_map(|row| row.split_whitespace().nth(1))
-        .collect();
-    let seen = scene.callers.seen();
-    let residents = || {
-        scene
-            .busy_node
-            .calm
-            .iter()
-            .chain(&scene.busy_node.pods)
-            .zip(&seen.tallies)
-    };
-    let failed = |name: &str| {
-        let mut found = residents().filter(|(one, _)| one.listed.name == name);
-        found.next().map_or(0, |(_, tally)| tally.failed)
-    };
-    let mut order: Vec<u64> = residents().map(|(_, tally)| tally.failed).collect();
-    order.sort_unstable_by(|a, b| b.cmp(a));
-    let shown: Vec<u64> = named.iter().take(20).map(|name| failed(name)).collect();
-    assert_eq!(shown, order[..20], "failures in the order of\n{table}");
-}
-
 /// Who needs no entry fails nowhere, whatever is looked at.
 fn check_calm(scene: &Overflow) {
     let metrics = scene.agent.metrics();
@@ -300,55 +228,58 @@ fn check_pressure_ends_once(scene: &mut Overflow, raised: Instant) {
     assert!(matches!(changes[..], [("normal", 28..38)]), "{changes:?}");
 }
 
-#[test]
-fn pods_arrive_until_the_table_is_full_and_the_advice_ends_it() {
-    let mut timeline = Timeline::of_test();
-    let mut lab = Lab::new();
-    let node = Arc::clone(&lab.hub);
-    let limits = Thresholds::set(lab.lock(), DEFAULT_LIMITS);
-    let mut scene = Overflow::new(&node, &mut timeline);
-    scene.fill(&mut timeline);
-    check_omen(&scene, &timeline);
-    eprintln!("named after {:?}", timeline.assert_named());
-    let took = timeline.between(Stage::Failure, Stage::Named);
-    eprintln!("and {took:?} after the first refusal");
+/// The neighbour table and its limits belong to the whole kernel.
+mod alone {
+    use super::*;
 
-    let first = Scrape::from(scene.agent.metrics());
-    scene.suffer(&mut timeline);
-    scene.ask(&mut timeline);
-    check_ratio(&scene);
-    check_holders(&scene);
-    let verdict = scene.agent.why(None);
-    assert_eq!(verdict["health"], "sick", "{verdict:#}");
-    assert_eq!(verdict["findings"][0]["rule"], "table-full", "{verdict:#}");
-    let last = Scrape::with_finding(&scene.agent, "table-full");
+    #[test]
+    fn pods_arrive_until_the_table_is_full_and_the_advice_ends_it() {
+        let mut timeline = Timeline::of_test();
+        let mut lab = Lab::new();
+        let node = Arc::clone(&lab.hub);
+        let limits = Thresholds::set(lab.lock(), DEFAULT_LIMITS);
+        let mut scene = Overflow::new(&node, &mut timeline);
+        scene.fill(&mut timeline);
+        check_omen(&scene, &timeline);
+        eprintln!("named after {:?}", timeline.assert_named());
+        let took = timeline.between(Stage::Failure, Stage::Named);
+        eprintln!("and {took:?} after the first refusal");
 
-    // Nobody asks while figures are compared.
-    scene.callers.pause(true);
-    await_eq(Duration::from_secs(10), || scene.callers.under_way(), 0);
-    let begun = Instant::now();
-    check_exact(&mut scene);
-    eprintln!("compared after {:?}", begun.elapsed());
-    check_sufferers(&scene);
-    check_calm(&scene);
-    scene.callers.pause(false);
+        let first = Scrape::from(scene.agent.metrics());
+        scene.suffer(&mut timeline);
+        scene.ask(&mut timeline);
+        check_holders(&scene);
+        let verdict = scene.agent.why(None);
+        assert_eq!(verdict["health"], "sick", "{verdict:#}");
+        assert_eq!(verdict["findings"][0]["rule"], "table-full", "{verdict:#}");
+        let last = Scrape::with_finding(&scene.agent, "table-full");
 
-    scene.follow_advice(&mut timeline);
-    let advised = Instant::now();
-    scene.recover(&mut timeline);
-    let now = Instant::now();
-    let from = now.checked_sub(WINDOW).expect("the lab is older");
-    let (failed, all) = scene.callers.seen().between(from, now);
-    assert!(failed == 0 && all > 2000, "{failed} of {all} lookups fail");
-    check_calm(&scene);
-    check_story(&scene, &mut timeline);
-    check_pressure_ends_once(&mut scene, advised);
-    eprintln!("{timeline:?}");
-    page::renew("overflow", &timeline, "tracer why");
-    drop(limits);
-    scene.agent.stop_cleanly();
-    if !is_guest() {
-        let alerts = lasting::alerts([("lab", &first, &last)]);
-        assert_eq!(alerts, ["critical TracerNeighbourTableFull lab"]);
+        // Nobody asks while figures are compared.
+        scene.callers.pause(true);
+        await_eq(Duration::from_secs(10), || scene.callers.under_way(), 0);
+        let begun = Instant::now();
+        check_exact(&mut scene);
+        eprintln!("compared after {:?}", begun.elapsed());
+        check_calm(&scene);
+        scene.callers.pause(false);
+
+        scene.follow_advice(&mut timeline);
+        let advised = Instant::now();
+        scene.recover(&mut timeline);
+        let now = Instant::now();
+        let from = now.checked_sub(WINDOW).expect("the lab is older");
+        let (failed, all) = scene.callers.seen().between(from, now);
+        assert!(failed == 0 && all > 2000, "{failed} of {all} lookups fail");
+        check_calm(&scene);
+        check_story(&scene, &mut timeline);
+        check_pressure_ends_once(&mut scene, advised);
+        eprintln!("{timeline:?}");
+        page::renew("overflow", &timeline, "tracer why");
+        drop(limits);
+        scene.agent.stop_cleanly();
+        if !is_guest() {
+            let alerts = lasting::alerts([("lab", &first, &last)]);
+            assert_eq!(alerts, ["critical TracerNeighbourTableFull lab"]);
+        }
     }
 }

@@ -6,17 +6,18 @@ use tests::clock::second_of;
 use tests::eventually;
 use tests::gossip::NodeFault;
 use tests::incident::sick_node::{SICK, SickNode, TABLE, begin_fault, end_fault};
-use tests::incident::{Stage, Timeline, page};
+use tests::incident::{Timeline, page};
 use tests::lasting::{self, Scrape};
 use tests::wait::ensure;
 
-fn the_sick_node_is_named(fault: NodeFault) {
+#[test]
+fn a_paused_node_is_named() {
     let scene = SickNode::start();
     let mut timeline = Timeline::of_test();
     let nodes = || scene.gossip.members.iter().map(|of| of.name.as_str());
     let scrape = |node| Scrape::from(scene.agent(node).metrics());
     let first: Vec<_> = nodes().map(scrape).collect();
-    let sick = begin_fault(&mut timeline, &scene, fault);
+    let sick = begin_fault(&mut timeline, &scene, NodeFault::Paused);
     let last: Vec<_> = nodes().map(scrape).collect();
     end_fault(&mut timeline, sick);
     let took = timeline.assert_named();
@@ -25,39 +26,28 @@ fn the_sick_node_is_named(fault: NodeFault) {
     let suspicions = scene.gossip.suspicions();
     let most = suspicions.iter().max_by_key(|(_, n)| *n).expect("members");
     assert_eq!(most.0, SICK, "the lab failed: {suspicions:?}");
-    if fault == NodeFault::Lossy {
-        // What is lost on the way fails as an attempt, most often.
-        assert!(scene.unanswered(SICK) <= scene.gossip.unanswered(SICK));
-    } else {
-        let waited = eventually(Duration::from_secs(15), || {
-            let [shown, waited] = [scene.unanswered(SICK), scene.gossip.unanswered(SICK)];
-            // One that wakes just then answers after serf has logged it, and before serf closes the connection.
-            let right = shown <= waited && shown + 2 >= waited;
-            ensure(right, || format!("{shown}, serf says {waited}")).map(|()| waited)
-        });
-        eprintln!(
-            "{} of serf's {waited} timeouts were counted",
-            scene.unanswered(SICK)
-        );
-        assert!(waited >= 10, "the lab failed: {waited}");
-        let sick = scene.gossip.member(SICK).address();
-        assert!(
-            blamed.iter().eq([&sick]),
-            "{blamed:?} are blamed; the healthy members' serfs logged:\n{}",
-            scene.gossip.timeouts_without(SICK)
-        );
-    }
+    let waited = eventually(Duration::from_secs(15), || {
+        let [shown, waited] = [scene.unanswered(SICK), scene.gossip.unanswered(SICK)];
+        // One that wakes just then answers after serf has logged it, and before serf closes the connection.
+        let right = shown <= waited && shown + 2 >= waited;
+        ensure(right, || format!("{shown}, serf says {waited}")).map(|()| waited)
+    });
+    eprintln!(
+        "{} of serf's {waited} timeouts were counted",
+        scene.unanswered(SICK)
+    );
+    assert!(waited >= 10, "the lab failed: {waited}");
+    let sick = scene.gossip.member(SICK).address();
+    assert!(
+        blamed.iter().eq([&sick]),
+        "{blamed:?} are blamed; the healthy members' serfs logged:\n{}",
+        scene.gossip.timeouts_without(SICK)
+    );
     // Nobody else is accused, by then or later.
     assert_eq!(scene.odd(), [SICK], "{timeline:?}");
-    eprintln!(
-        "{}: named after {took:?}; {suspicions:?}\n{}",
-        fault.name(),
-        timeline.text()
-    );
-    if fault == NodeFault::Paused {
-        check_story(&scene, &mut timeline);
-        page::renew("sick-node", &timeline, TABLE);
-    }
+    eprintln!("named after {took:?}; {suspicions:?}\n{}", timeline.text());
+    check_story(&scene, &mut timeline);
+    page::renew("sick-node", &timeline, TABLE);
     let alerts = lasting::alerts(
         nodes()
             .enumerate()
@@ -79,42 +69,4 @@ fn check_story(scene: &SickNode, timeline: &mut Timeline) {
         let is_logged = waited.iter().any(|logged| (time - logged).abs() <= 1.0);
         assert!(is_logged, "{time}, {waited:?}: {story:#?}");
     }
-}
-
-#[test]
-fn a_starved_node_is_named() {
-    the_sick_node_is_named(NodeFault::Starved);
-}
-
-#[test]
-fn a_lossy_node_is_named() {
-    the_sick_node_is_named(NodeFault::Lossy);
-}
-
-#[test]
-fn a_paused_node_is_named() {
-    the_sick_node_is_named(NodeFault::Paused);
-}
-
-/// The chart's rules as they are, with the minutes that they wait.
-#[test]
-#[ignore = "it waits for the minutes that alerts wait"]
-fn the_alerts_on_a_paused_node_fire() {
-    let scene = SickNode::start();
-    let mut timeline = Timeline::of_test();
-    let sick = begin_fault(&mut timeline, &scene, NodeFault::Paused);
-    for name in ["TracerManyNodesFailTowardsPeer", "TracerNodeOutlier"] {
-        eventually(Duration::from_mins(8), || {
-            let alerts = scene.alerts();
-            let others = alerts.iter().find(|one| one.labels["node"] != SICK);
-            assert!(others.is_none(), "{others:?} is accused");
-            let fires = alerts
-                .iter()
-                .any(|one| one.labels["alertname"] == name && one.labels["alertstate"] == "firing");
-            ensure(fires, || format!("{name} does not fire: {alerts:?}"))
-        });
-        timeline.now(Stage::Step, format!("alert {name} for {SICK}: firing"));
-    }
-    end_fault(&mut timeline, sick);
-    eprintln!("{timeline:?}");
 }

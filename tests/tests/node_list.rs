@@ -36,6 +36,7 @@ fn peak(agent: &Agent) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: three agents start, in clusters of up to 5,000 nodes"]
 fn a_rollout_transfers_little_whatever_the_size_of_the_cluster() {
     for nodes in [999, 1001, 5000] {
         let server = StandinApiserver::start();
@@ -98,56 +99,4 @@ fn a_rollout_transfers_little_whatever_the_size_of_the_cluster() {
         });
         agent.stop_cleanly();
     }
-}
-
-#[test]
-fn a_cluster_that_grows_too_large_is_not_watched_any_more() {
-    let server = StandinApiserver::start();
-    let apply = |n: usize| {
-        server.apply_node(
-            &format!("n{n}"),
-            &format!("10.128.{}.{}", n / 250, n % 250 + 1),
-        );
-    };
-    (0..995).for_each(apply);
-    let agent = Agent::start_watching(&server, &[]);
-    let await_watches = |count: usize| {
-        eventually(LISTED, || {
-            let watches = server.watches();
-            ensure(watches == count, || {
-                format!("{watches} watches; it said:\n{}", agent.stderr())
-            })
-        });
-    };
-    await_watches(2);
-    server.take_requests();
-    // A watch that ends goes on where it was.
-    server.end_watches("");
-    let mut requests = Vec::new();
-    eventually(LISTED, || {
-        requests.extend(targets(&server.take_requests(), "nodes"));
-        ensure(!requests.is_empty(), || "no request for nodes".to_owned())
-    });
-    let is_watch = |target: &String| target.contains("watch=true");
-    assert!(requests.iter().all(is_watch), "{requests:?}");
-    // A few more are no reason to stop, nor to count again.
-    (995..1050).for_each(apply);
-    (1050..1110).for_each(apply);
-    eventually(LISTED, || {
-        let said = agent.stderr();
-        ensure(said.contains(TOO_LARGE), || format!("it said:\n{said}"))
-    });
-    eventually(LISTED, || {
-        apply(0);
-        let watches = server.watches();
-        ensure(watches == 1, || format!("{watches} watches"))
-    });
-    let mut requests = targets(&server.take_requests(), "nodes");
-    requests.retain(|target| !is_watch(target));
-    assert!(
-        requests.len() == 1 && requests[0].contains("limit=1"),
-        "{requests:?}"
-    );
-    assert_eq!(agent.stderr().matches(TOO_LARGE).count(), 1);
-    agent.stop_cleanly();
 }

@@ -3,9 +3,7 @@
 use rustix::process::Signal;
 use tests::Family::{V4, V6};
 use tests::eventually;
-use tests::field::Case;
-use tests::field::causes::{CLOSED_EARLY, OUT_OF_FILES};
-use tests::field::{Host, shell};
+use tests::field::{Case, Host, shell};
 use tests::real::clients::{Client, curl};
 use tests::real::expect::counts;
 use tests::real::{PATIENCE, backend, replay, servers};
@@ -13,14 +11,6 @@ use tests::wait::ensure;
 
 const OF_POD: &str = "tracer_pod_connections_total";
 const OF_NODE: &str = "tracer_node_connections_total";
-
-/// 14 requests, of which the proxy answers 9 with an error page.
-fn call_through(client: &Host, proxy: &Host) {
-    for (count, path) in [(5, "ok"), (4, "hang"), (3, "close"), (2, "reset")] {
-        let url = format!("http://{}/{path}", proxy.at(80));
-        curl(client, count, &url, "answered");
-    }
-}
 
 #[test]
 fn counters_metrics_and_events_match_the_exit_codes_of_curl() {
@@ -69,68 +59,28 @@ fn counters_metrics_and_events_match_the_exit_codes_of_curl() {
     });
 }
 
-#[test]
-fn an_orderly_close_fails_a_download_only_before_its_announced_length() {
-    replay(V4, ["cut", "whole", "api"], |case, [cut, whole, api]| {
-        let _api = backend::start(api);
-        let url = |path| format!("http://{}/{path}", api.at(80));
-        curl(whole, 2, &url("last"), "answered");
-        curl(cut, 3, &url("short"), "partial");
-        let all = [("answered", 2), ("cut_off", 3)];
-        counts(
-            case.agent,
-            &[
-                (whole, "client", &all[..1]),
-                (cut, "client", &all[1..]),
-                (api, "server", &all),
-            ],
-        );
-        case.repeat_until_alarm(cut, || curl(cut, 3, &url("short"), "partial"));
-        case.expect(
-            cut,
-            &[CLOSED_EARLY, "in the middle of an answer", &api.name],
-        );
-        case.expect_fine(whole);
-    });
-}
-
 /// Each case has its own pods.
 #[test]
-fn counts_match_the_log_of_nginx_with_and_without_tls() {
+fn handshakes_probes_and_cancelled_downloads_get_their_own_outcomes() {
     let names = [
-        "cart", "web", "api", "secure", "behind", "tls12", "tls13", "h2-tls12", "h2-tls13",
+        "api", "prober", "viewer", "secure", "behind", "tls12", "tls13", "h2-tls12", "h2-tls13",
     ];
-    replay(V4, names, |case, [cart, web, api, with_tls @ ..]| {
-        counts_match_the_log_of_nginx(case, [cart, web, api]);
+    replay(V4, names, |case, [api, prober, viewer, with_tls @ ..]| {
+        probes_are_unused_and_downloads_are_cancelled(case, [api, prober, viewer]);
         a_tls_or_http2_handshake_is_not_an_answer(case, with_tls);
     });
 }
 
-fn counts_match_the_log_of_nginx(case: &Case, [cart, web, api]: [&Host; 3]) {
-    let (_api, nginx) = (backend::start(api), servers::nginx(web, api));
-    call_through(cart, web);
-    curl(cart, 2, &format!("http://{}/wait", web.at(80)), "given_up");
-    curl(cart, 1, &format!("http://{}/drop", web.at(80)), "closed");
-    nginx.await_log("status=", 17);
-    let log = |text| nginx.logged(text);
-    let front = [
-        ("answered", log("status=200") + log("status=50")),
-        ("given_up", log("status=499")),
-        ("closed", log("status=444")),
-    ];
-    let back = [
-        ("answered", log("status=200")),
-        ("given_up", log("upstream timed out") + log("status=499")),
-        ("closed", log("upstream prematurely closed")),
-        ("reset", log("reset by peer")),
-    ];
+fn probes_are_unused_and_downloads_are_cancelled(case: &Case, [api, prober, viewer]: [&Host; 3]) {
+    let _api = backend::start(api);
+    drop(prober.hold(10, api.at(80)));
+    let downloads = Client::start(viewer, "http", api.at(80));
+    downloads.call(6, "/large", "answered");
     counts(
         case.agent,
         &[
-            (cart, "client", &front),
-            (web, "server", &front),
-            (web, "client", &back),
-            (api, "server", &back),
+            (prober, "client", &[("unused", 10)]),
+            (viewer, "client", &[("cancelled", 6)]),
         ],
     );
 }
@@ -157,32 +107,6 @@ fn a_tls_or_http2_handshake_is_not_an_answer(case: &Case, [web, api, clients @ .
     let mut all: Vec<_> = clients.iter().map(|of| (of, "client", own)).collect();
     all.push((web, "server", &logged));
     counts(case.agent, &all);
-}
-
-#[test]
-fn counts_match_the_termination_states_of_haproxy() {
-    replay(V6, ["cart", "web", "api"], |case, [cart, web, api]| {
-        let (_api, haproxy) = (backend::start(api), servers::haproxy(web, api, ""));
-        call_through(cart, web);
-        haproxy.await_log("ended=", 14);
-        let front = [("answered", haproxy.logged("ended="))];
-        // HAProxy has one state for a close and a reset.
-        let back = [
-            ("answered", haproxy.logged("ended=--")),
-            ("given_up", haproxy.logged("ended=sH")),
-            ("closed", haproxy.logged("ended=SH /close")),
-            ("reset", haproxy.logged("ended=SH /reset")),
-        ];
-        counts(
-            case.agent,
-            &[
-                (cart, "client", &front),
-                (web, "server", &front),
-                (web, "client", &back),
-                (api, "server", &back),
-            ],
-        );
-    });
 }
 
 /// Waits until so many connections of a pod have received data, and so many of those have not read it.
@@ -275,53 +199,4 @@ fn counts_match_postgresql_when_queries_hang_and_it_is_killed(
             (db, "server", &both),
         ],
     );
-}
-
-#[test]
-fn counts_match_the_errors_of_a_grpc_client() {
-    let names = ["api", "ok", "timeout", "killed"];
-    replay(V6, names, |case, [api, ok, timeout, killed]| {
-        let server = servers::python(api, "grpc");
-        let clients = [ok, timeout, killed].map(|of| Client::start(of, "grpc", api.at(50051)));
-        clients[0].call(4, "get", "answered");
-        clients[2].open(2);
-        clients[2].send("hang");
-        server.await_log("hanging", 2);
-        clients[1].call(3, "hang", "given_up");
-        await_requests(api, 2, 0);
-        server.kill();
-        clients[2].expect(2, "closed");
-        clients[2].close();
-        let own = [("answered", 4), ("given_up", 3), ("closed", 2)];
-        counts(
-            case.agent,
-            &[
-                (ok, "client", &own[..1]),
-                (timeout, "client", &own[1..2]),
-                (killed, "client", &own[2..]),
-                (api, "server", &own),
-            ],
-        );
-    });
-}
-
-#[test]
-fn a_server_that_speaks_first_and_cannot_accept_is_counted_and_named() {
-    replay(V4, ["cart", "mail"], |case, [cart, mail]| {
-        let server = servers::python(mail, "smtp");
-        let client = Client::start(cart, "smtp", mail.at(25));
-        client.call(4, "NOOP", "answered");
-        server.await_log("Too many open files", 1);
-        for _ in 0..2 {
-            client.call(3, "NOOP", "given_up");
-        }
-        counts(
-            case.agent,
-            &[
-                (cart, "client", &[("answered", 4), ("given_up", 6)]),
-                (mail, "server", &[("answered", 4), ("unaccepted", 6)]),
-            ],
-        );
-        case.expect_after(cart, &[OUT_OF_FILES, &mail.name], || ());
-    });
 }

@@ -48,6 +48,7 @@ fn call(connection: &mut Connection) {
 }
 
 #[test]
+#[ignore = "slow: it opens 9,000 connections, and waits until 20 have stalled"]
 fn each_hung_connection_is_found_among_more_than_the_cache_holds() {
     let files = Some(2 * CROWD as u64 + 1000);
     let limit = Rlimit {

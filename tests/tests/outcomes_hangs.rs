@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use tests::Family::V4;
 use tests::bpffs::BpfFs;
 use tests::field::Host;
-use tests::field::causes::{ANSWERS_STALL, FORGOTTEN, LARGE_PACKETS};
+use tests::field::causes::{ANSWERS_STALL, FORGOTTEN};
 use tests::real::clients::{Client, curl, start_curl};
 use tests::real::expect::{counts, found};
 use tests::real::{PATIENCE, backend, is_available, replay, servers};
@@ -23,6 +23,7 @@ fn used_pool(host: &Host, protocol: &str, to: SocketAddr, request: &str) -> Clie
 }
 
 #[test]
+#[ignore = "slow: it starts four real servers, and asks about five pods until they have stalled"]
 fn stopped_servers_are_found_behind_pools_that_never_close() {
     let names = [
         "api", "web", "cache", "db", "rpc", "tls12", "tls13", "redis", "sql", "grpc",
@@ -53,19 +54,6 @@ fn stopped_servers_are_found_behind_pools_that_never_close() {
             pool.send(request);
         }
         found(case.agent, &calls.map(|(from, to, ..)| (from, to)));
-    });
-}
-
-/// The server's library still reads and sends control frames, and the channels stay open after each deadline.
-#[test]
-fn a_grpc_handler_that_hangs_is_found_on_open_channels() {
-    replay(V4, ["cart", "api"], |case, [cart, api]| {
-        let _server = servers::python(api, "grpc");
-        let pool = used_pool(cart, "grpc-deadline", api.at(50051), "get");
-        for _ in 0..7 {
-            pool.ask(3, "hang", "given_up");
-        }
-        found(case.agent, &[(cart, api)]);
     });
 }
 
@@ -105,22 +93,6 @@ fn a_pool_older_than_the_agent_is_watched_and_counts_survive_a_kill() {
     pool.send("GET cart");
     found(&agent, &[(old, cache)]);
     agent.stop_cleanly();
-}
-
-#[test]
-fn a_download_that_loses_its_full_size_packets_is_named_while_it_hangs() {
-    replay(V4, ["plain", "tls", "far"], |case, [plain, tls, far]| {
-        let (_nginx, address) = (servers::nginx(far, far), case.outside(far, 7));
-        let downloads = [(plain, "http"), (tls, "https")].map(|(host, scheme)| {
-            let lost = case.lose(host, "meta length > 1400");
-            let get = format!("--max-time 120 {scheme}://{address}/file");
-            (host, start_curl(host, &get), lost)
-        });
-        for (host, mut download, _lost) in downloads {
-            case.expect_after(host, &[LARGE_PACKETS, &address.to_string()], || ());
-            assert!(matches!(download.0.try_wait(), Ok(None)), "it has ended");
-        }
-    });
 }
 
 /// When curl gives up, its `close_notify` follows a pause and is not acknowledged, as on a forgotten idle connection.

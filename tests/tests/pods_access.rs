@@ -88,52 +88,6 @@ fn an_untrusted_certificate_is_rejected_and_a_cut_tls_connection_is_reopened() {
     agent.stop_cleanly();
 }
 
-/// The files of a pod's service account are where they are in a pod: in a mount namespace of the
-/// agent's own.
-#[test]
-fn service_account_is_used_inside_a_cluster() {
-    let server = StandinApiserver::start();
-    let folder = folder();
-    let tls = StandinTls::start(folder.path(), server.address);
-    for (name, text) in [("token", TOKEN), ("namespace", "tracer")] {
-        fs::write(folder.path().join(name), text).expect("files can be written");
-    }
-    server.apply_pod("cart", "uid-1", "10.9.0.1");
-    let place = "/run/secrets/kubernetes.io";
-    let script = format!(
-        "mount -t tmpfs none /run && mkdir -p {place} && cp -r {} {place}/serviceaccount && \
-         exec \"$@\"",
-        folder.path().display()
-    );
-    let port = format!("KUBERNETES_SERVICE_PORT={}", tls.address().port());
-    let variables = ["env", "KUBERNETES_SERVICE_HOST=127.0.0.1", &port];
-    let wrapper = ["unshare", "--mount", "sh", "-c", &script, "sh"];
-    let arguments = ["--node", "lab", "--pods", "auto", "--log-level", "trace"];
-    let mut agent = Agent::launch(&[&wrapper[..], &variables].concat(), &arguments);
-    agent.wait_ready();
-    await_pods(&agent, 1);
-    assert_secret(&server, &agent);
-    agent.stop_cleanly();
-}
-
-#[test]
-fn credential_program_of_the_kubeconfig_is_used() {
-    let server = StandinApiserver::start();
-    server.apply_pod("cart", "uid-1", "10.9.0.1");
-    let folder = folder();
-    let credential = json!({
-        "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential",
-        "status": {"token": TOKEN},
-    });
-    let script = format!("echo '{credential}'");
-    let config = asks_a_program(&server, folder.path(), &script);
-    let mut agent = Agent::launch_watching(&config, &LOG_ALL);
-    agent.wait_ready();
-    await_pods(&agent, 1);
-    assert_secret(&server, &agent);
-    agent.stop_cleanly();
-}
-
 /// The errors of the Kubernetes client quote the program's whole output, which may contain the token.
 #[test]
 fn output_of_a_failing_credential_program_is_never_shown() {

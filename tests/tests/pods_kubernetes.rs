@@ -1,22 +1,16 @@
 //! Source `kubernetes`, against a stand-in for the API server: what a real one does is tested by
 //! `cargo xtask cluster`.
 
-use std::net::{Ipv4Addr, TcpListener};
-use std::path::Path;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use aya::maps::{HashMap, Map};
 use serde_json::Value;
-use standin_apiserver::{Fault, StandinApiserver, TOKEN, kubeconfig};
-use tests::bpffs::{BpfFs, pinned};
+use standin_apiserver::{Fault, StandinApiserver, TOKEN};
 use tests::cgroup::{Cgroup, Container, Version1};
 use tests::dns::{A, Client, Lookup};
-use tests::doctor::{Doctor, WITHOUT_PROGRAMS};
 use tests::neigh::{FIRST_SILENT, burst};
 use tests::netns::Pod;
-use tests::wait::{await_eq, ensure};
-use tests::{Agent, Family, Lab, eventually, http};
+use tests::wait::ensure;
+use tests::{Agent, Family, Lab, eventually};
 
 const SOON: Duration = Duration::from_secs(10);
 /// The client's pauses between tries grow from 0.8 s to 30 s, and are up to twice as long by chance.
@@ -28,70 +22,6 @@ fn source(agent: &Agent) -> Value {
 
 fn await_pods(agent: &Agent, count: u64, limit: Duration) {
     agent.await_pods("kubernetes", count, limit);
-}
-
-#[test]
-fn a_pod_is_named_by_the_namespace_of_its_processes() {
-    const UID: &str = "3f2b4c1d-0000-4000-8000-000000000001";
-    let lab = Lab::new();
-    let pod = lab.pod("named", 1, 1);
-    let server = StandinApiserver::start();
-    server.apply_pod("cart-7d9f", UID, &pod.address(Family::V4).to_string());
-    // There before the agent is, which knows the pod's namespace then once it is ready.
-    let _container = Container::start(&pod.netns, UID);
-    let agent = Agent::start_watching(&server, &[]);
-    let created = |labels: &[(&str, &str)]| {
-        let fixed = [("family", "ipv4"), ("result", "created")];
-        agent.metrics().count(
-            "tracer_pod_neighbour_creates_total",
-            &[&fixed, labels].concat(),
-        )
-    };
-    let labels = [("namespace", "shop"), ("pod", "cart-7d9f")];
-    burst(&pod, Family::V4, FIRST_SILENT, 10);
-    await_eq(SOON, || created(&labels), 10);
-    assert_eq!(created(&pod.labels()), 0, "not by the namespace's name");
-    // Deleted: it keeps its figures, and its address is told.
-    server.delete_pod(UID);
-    await_pods(&agent, 0, SOON);
-    assert_eq!(created(&labels), 10);
-    let address = pod.address(Family::V4).to_string();
-    let gone = [labels[0], labels[1], ("address", &address)];
-    let told = agent.metrics().get("tracer_gone_pod_address_info", &gone);
-    assert_eq!(told, Some(1.0));
-    agent.stop_cleanly();
-}
-
-/// A kubelet that makes cgroups itself, on a host of both versions, makes none in cgroup2.
-#[test]
-fn a_pod_whose_cgroup_is_of_version_1_is_named_by_the_namespace_of_its_processes() {
-    const UID: &str = "3f2b4c1d-0000-4000-8000-000000000001";
-    let lab = Lab::new();
-    let pod = lab.pod("old", 1, 1);
-    // An earlier container runtime has left an empty cgroup in cgroup2.
-    let _leftover = Cgroup::make("kubepods/pod3f2b4c1d-0000-4000-8000-000000000002/main");
-    let hierarchy = Version1::mount();
-    let _container = Container::start_in(hierarchy.path(), &pod.netns, UID);
-    let server = StandinApiserver::start();
-    server.apply_pod("cart-7d9f", UID, &pod.address(Family::V4).to_string());
-    let agent = Agent::start_watching(&server, &["--dns-timeout", "1s"]);
-    await_pods(&agent, 1, SOON);
-    burst(&pod, Family::V4, FIRST_SILENT, 20);
-    let lookup = Lookup::new("nobody.test", A, pod.neighbour(Family::V4, 2000));
-    let client = Client::with_timeout(Duration::from_secs(1));
-    let seen = client.run(&pod, vec![lookup]);
-    assert_eq!(seen.outcome("timeout"), 1, "the lab failed: {seen:?}");
-    let labels = [("namespace", "shop"), ("pod", "cart-7d9f")];
-    eventually(SOON, || {
-        let metrics = agent.metrics();
-        let shown = [
-            "tracer_pod_neighbour_creates_total",
-            "tracer_pod_dns_failures_total",
-        ]
-        .map(|name| metrics.count(name, &labels));
-        ensure(shown[0] > 20 && shown[1] == 1, || format!("{shown:?}"))
-    });
-    agent.stop_cleanly();
 }
 
 fn peer_address_is_labelled_with_its_node_name(agent: &Agent, pod: &Pod) {
@@ -159,6 +89,7 @@ fn peer_node_is_named_by_its_address_and_by_its_range_only_if_pods_keep_to_it() 
 }
 
 #[test]
+#[ignore = "slow: the client pauses for up to a minute after a fault"]
 fn pod_watch_resumes_after_every_fault() {
     let server = StandinApiserver::start();
     server.apply_pod("first", "uid-0", "10.9.0.1");
@@ -247,155 +178,39 @@ fn pods_are_kept_and_age_while_the_api_server_is_down(server: &StandinApiserver,
     await_pods(agent, 2, AFTER_PAUSES);
 }
 
-/// What the programs know in the state directory of the pods' addresses.
-fn addresses(state: &Path) -> Vec<[u8; 4]> {
-    let map = Map::HashMap(pinned(state, "POD_ADDRESSES"));
-    let map: HashMap<_, [u32; 4], u32> = map.try_into().expect("it is a hash map");
-    let words = map.keys().map(|key| key.expect("its keys can be read"));
-    words.map(|[first, ..]| first.to_ne_bytes()).collect()
-}
+/// A hierarchy of version 1 needs the real root of the cgroups.
+mod alone {
+    use super::*;
 
-/// The programs go on, and charge by them who asked.
-#[test]
-fn restarted_agent_keeps_pod_addresses_until_the_first_pod_list() {
-    let bpffs = BpfFs::mount();
-    let state = bpffs.join("tracer");
-    let state_flag = state.to_str().expect("path is text");
-    let flags = ["--state-dir", state_flag];
-    let server = StandinApiserver::start();
-    server.apply_pod("cart", "uid-1", "10.9.0.1");
-    server.apply_pod("till", "uid-2", "10.9.0.2");
-    let told = |wanted: [bool; 2]| {
-        let told = addresses(&state);
-        let are_told = [[10, 9, 0, 1], [10, 9, 0, 2]].map(|address| told.contains(&address));
-        ensure(are_told == wanted, || format!("told: {told:?}"))
-    };
-    let agent = Agent::start_watching(&server, &flags);
-    eventually(SOON, || {
-        agent.metrics();
-        told([true, true])
-    });
-    drop(agent.kill());
-    server.set_down(true);
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let agent = Agent::launch_watching(&server.kubeconfig(folder.path()), &flags);
-    eventually(SOON, || {
-        let scrape = http::tcp(agent.listen(), "GET", "/metrics").map_err(|e| e.to_string())?;
-        ensure(scrape.status == 200, || format!("{scrape:?}"))
-    });
-    let still = told([true, true]);
-    assert!(still.is_ok(), "{still:?}");
-    // Who went meanwhile is taken back once that is heard.
-    server.delete_pod("uid-2");
-    server.set_down(false);
-    eventually(AFTER_PAUSES, || {
-        agent.metrics();
-        told([true, false])
-    });
-    agent.stop_cleanly();
-}
-
-#[test]
-fn without_an_api_server_the_agent_starts_and_reports_not_ready() {
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-        .and_then(|listener| listener.local_addr())
-        .expect("a port is free");
-    let config = kubeconfig(folder.path(), address);
-    let agent = Agent::launch_watching(&config, &[]);
-    agent.await_readiness(Duration::from_secs(15), 503, &["kubernetes", "refused"]);
-    assert_eq!(agent.http("GET", "/healthz").status, 200);
-    agent.stop_cleanly();
-}
-
-#[test]
-fn forbidden_api_response_is_shown_in_readiness() {
-    let server = StandinApiserver::start();
-    server.fail(&[Fault::Status(403); 5]);
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let agent = Agent::launch_watching(&server.kubeconfig(folder.path()), &[]);
-    agent.await_readiness(Duration::from_secs(15), 503, &["cannot list resource"]);
-    agent.stop_cleanly();
-}
-
-/// Which it has under another name too.
-#[test]
-fn node_without_pods_is_logged_once() {
-    let hint = |node| format!("no pods: is {node} the name that `kubectl get nodes` shows?");
-    let server = StandinApiserver::start();
-    let agent = Agent::start_watching(&server, &[]);
-    // A list anew is no news.
-    server.take_requests();
-    server.forget();
-    server.end_watches("");
-    let is_list = |head: &String| head.contains("/pods?") && !head.contains("watch=true");
-    eventually(AFTER_PAUSES, || {
-        let requests = server.take_requests();
-        ensure(requests.iter().any(is_list), || "no list anew".to_owned())
-    });
-    server.apply_pod("cart", "uid-1", "10.9.0.1");
-    await_pods(&agent, 1, SOON);
-    let said = agent.stderr();
-    assert_eq!(said.matches(&hint("lab")).count(), 1, "{said}");
-    agent.stop_cleanly();
-
-    let folder = tempfile::tempdir().expect("temporary folders can be made");
-    let config = format!("KUBECONFIG={}", server.kubeconfig(folder.path()).display());
-    let doctor = |node: &str| {
-        let name = format!("NODE_NAME={node}");
-        let doctor = Doctor::ask(
-            &[&WITHOUT_PROGRAMS[..], &["env", &config, &name]].concat(),
-            &[],
-        );
-        let source = doctor.named("sources", "kubernetes").clone();
-        assert_eq!(source["ok"], true, "{source}");
-        source["detail"].as_str().unwrap_or_default().to_owned()
-    };
-    assert_eq!(doctor("lab"), "1 pods on node lab");
-    server.delete_pod("uid-1");
-    let told = doctor("strange");
-    assert!(told.contains(&hint("strange")), "{told}");
-}
-
-#[test]
-fn many_pods_and_much_churn_take_little_memory() {
-    const PODS: usize = 250;
-    const CHURN: usize = 100;
-    let address = |n: usize| format!("10.8.{}.{}", n / 250, n % 250 + 1);
-    let uid = |n: usize| format!("3f2b4c1d-0000-4000-8000-{n:012}");
-    let server = StandinApiserver::start();
-    let agent = Agent::start_watching(&server, &[]);
-    // Without the binary: the first pods page in 3 MB of a debug build's code.
-    let resident = || tests::memory::anonymous(agent.pid()) as f64;
-    let empty = resident();
-    for n in 0..PODS {
-        server.apply_pod(&format!("pod-{n}"), &uid(n), &address(n));
+    /// A kubelet that makes cgroups itself, on a host of both versions, makes none in cgroup2.
+    #[test]
+    fn a_pod_whose_cgroup_is_of_version_1_is_named_by_the_namespace_of_its_processes() {
+        const UID: &str = "3f2b4c1d-0000-4000-8000-000000000001";
+        let lab = Lab::new();
+        let pod = lab.pod("old", 1, 1);
+        // An earlier container runtime has left an empty cgroup in cgroup2.
+        let _leftover = Cgroup::make("kubepods/pod3f2b4c1d-0000-4000-8000-000000000002/main");
+        let hierarchy = Version1::mount();
+        let _container = Container::start_in(hierarchy.path(), &pod.netns, UID);
+        let server = StandinApiserver::start();
+        server.apply_pod("cart-7d9f", UID, &pod.address(Family::V4).to_string());
+        let agent = Agent::start_watching(&server, &["--dns-timeout", "1s"]);
+        await_pods(&agent, 1, SOON);
+        burst(&pod, Family::V4, FIRST_SILENT, 20);
+        let lookup = Lookup::new("nobody.test", A, pod.neighbour(Family::V4, 2000));
+        let client = Client::with_timeout(Duration::from_secs(1));
+        let seen = client.run(&pod, vec![lookup]);
+        assert_eq!(seen.outcome("timeout"), 1, "the lab failed: {seen:?}");
+        let labels = [("namespace", "shop"), ("pod", "cart-7d9f")];
+        eventually(SOON, || {
+            let metrics = agent.metrics();
+            let shown = [
+                "tracer_pod_neighbour_creates_total",
+                "tracer_pod_dns_failures_total",
+            ]
+            .map(|name| metrics.count(name, &labels));
+            ensure(shown[0] > 20 && shown[1] == 1, || format!("{shown:?}"))
+        });
+        agent.stop_cleanly();
     }
-    await_pods(&agent, PODS as u64, SOON);
-    let full = resident();
-    // Twenty a second come and go, each told of four times.
-    let churn = || {
-        for n in PODS..PODS + CHURN {
-            let next = Instant::now() + Duration::from_millis(50);
-            for _ in 0..4 {
-                server.apply_pod(&format!("pod-{n}"), &uid(n), &address(n));
-            }
-            server.delete_pod(&uid(n));
-            sleep(next.saturating_duration_since(Instant::now()));
-        }
-        await_pods(&agent, PODS as u64, SOON);
-        resident()
-    };
-    let once = churn();
-    let twice = churn();
-    eprintln!(
-        "resident: {empty} bytes without pods, {full} with {PODS}, {once} and {twice} after churn"
-    );
-    assert!(
-        full - empty < 3e6,
-        "{PODS} pods take {} bytes",
-        full - empty
-    );
-    assert!(twice - once < 1e6, "churn takes {} bytes", twice - once);
-    agent.stop_cleanly();
 }

@@ -1,8 +1,9 @@
 //! Hook `tcp`: established connections whose peer is silent.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsFd;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt::set_tcp_user_timeout;
@@ -15,7 +16,7 @@ use tests::tcp::truth::RESETS;
 use tests::tcp::{Scene, Tally};
 use tests::unseen::{Unseen, has_field};
 
-use crate::connected::{SOON, connected, count, echo};
+use crate::connected::{SOON, connected, count};
 
 const RETRANSMISSIONS: (&str, &str) = ("tcp/tcp_retransmit_skb", "dport==4000");
 
@@ -106,6 +107,24 @@ fn connection_whose_retransmissions_fail_locally_is_silent(scene: &mut Scene, cl
     let mut tally = Tally::default();
     tally.add("established", 2);
     scene.check(&[(client, &tally)]);
+}
+
+/// Answers each message of so many bytes with as many.
+fn echo(listener: TcpListener, bytes: usize) -> JoinHandle<()> {
+    std::thread::spawn(move || {
+        for stream in listener.incoming().map_while(Result::ok) {
+            std::thread::spawn(move || serve(stream, bytes));
+        }
+    })
+}
+
+fn serve(mut stream: TcpStream, bytes: usize) {
+    let mut message = vec![0; bytes];
+    while stream.read_exact(&mut message).is_ok() {
+        if stream.write_all(&message).is_err() {
+            return;
+        }
+    }
 }
 
 /// An API server that hangs: it takes requests and answers none, and the connection is healthy.

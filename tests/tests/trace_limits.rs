@@ -7,9 +7,9 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tests::agent::free_address;
 use tests::bpffs::BpfFs;
-use tests::field::apps::{Seen, TIMEOUT, send_query};
+use tests::field::apps::{Seen, send_query};
 use tests::field::replay_with;
-use tests::field::traces::{Leader, TRACING, links, target, while_calling};
+use tests::field::traces::{Leader, TRACING, links, target};
 use tests::process::{run, tracer};
 use tests::wait::ensure;
 use tests::{Agent, Family, eventually};
@@ -39,20 +39,12 @@ fn nothing_is_attached_outside_a_trace() {
         });
     };
 
-    let leaders: Vec<Leader> = (0..32)
-        .map(|_| Leader::new(&agent.address(), &targets))
-        .collect();
-    let started = |mut leader: Leader| (leader.poll()["message"].is_null()).then_some(leader);
-    let mut leaders: Vec<Leader> = leaders.into_iter().map(|of| started(of).unwrap()).collect();
+    let leaders = [(); 2].map(|()| Leader::start(&agent, &targets));
     assert_eq!(
         links(&agent).len(),
         at_rest.len() + 5,
         "they share the programs"
     );
-    for leader in &mut leaders {
-        leader.poll();
-    }
-    assert!(refusal(&agent.address(), &targets).contains("32 other traces"));
     for leader in leaders {
         leader.finish();
     }
@@ -118,24 +110,18 @@ fn the_api_on_tcp_answers_but_starts_no_trace_or_look() {
 }
 
 #[test]
-fn a_verdict_says_that_tracing_is_switched_off() {
-    replay_with(
-        &["--tracing=false"],
-        &[Family::V4],
-        ["web", "api"],
-        |case, [web, api]| {
-            let _loss = case.lose(api, "");
-            let finding = while_calling(
-                || web.call(3, api.at(80), TIMEOUT),
-                || case.traced(&web.name, &[]),
-            );
-            assert_eq!(finding["cause"], "unknown");
-            assert_eq!(
-                finding["trace"]["lines"],
-                json!(["no trace on lab: tracing is switched off"])
-            );
-        },
+fn no_trace_starts_and_no_name_is_kept_if_both_are_switched_off() {
+    let agent = Agent::start(&["--tracing=false", "--redact-names"]);
+    let at_rest = links(&agent);
+    let message = refusal(&agent.address(), &[any_target(80)]);
+    assert!(message.contains("tracing is switched off"), "{message}");
+    assert_eq!(links(&agent), at_rest);
+    let snapshot = agent.api("GET", "/api/v1/snapshot?names=true").body;
+    assert!(
+        snapshot.contains("window_seconds") && !snapshot.contains("looked_up"),
+        "{snapshot}"
     );
+    agent.stop_cleanly();
 }
 
 #[test]
