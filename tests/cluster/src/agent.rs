@@ -1,13 +1,6 @@
 //! Queries the agent of one node.
 
-use std::{
-    fs,
-    io::{BufRead as _, BufReader},
-    net::TcpStream,
-    path::PathBuf,
-    process::Command,
-    time::Instant,
-};
+use std::{fs, net::TcpStream, path::PathBuf, process::Command};
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::net::sockopt::socket_peercred;
@@ -29,7 +22,7 @@ pub struct Agent<'a> {
     /// The name of its pod.
     pub pod: String,
     /// The Unix socket of its API.
-    pub socket: PathBuf,
+    socket: PathBuf,
 }
 
 impl<'a> Agent<'a> {
@@ -101,16 +94,17 @@ impl<'a> Agent<'a> {
         Ok(Metrics::parse(&answer.body))
     }
 
-    /// The state of its pod source `kubernetes`.
+    /// The state of the source that the chart's `podSource` names.
     pub fn source(&self) -> Result<Value> {
         let snapshot = self.snapshot()?;
         let mut sources = elements(&snapshot["sources"]).iter();
-        let found = sources.find(|source| source["name"] == "kubernetes");
-        found.cloned().context("it has no pod source kubernetes")
+        let found =
+            sources.find(|source| source["name"] == "kubernetes" || source["name"] == "cri");
+        found.cloned().context("it has no pod source")
     }
 
-    /// Fails unless its watch of the API server works.
-    pub fn is_watching(&self) -> Result<()> {
+    /// Fails unless its pod source works.
+    fn is_watching(&self) -> Result<()> {
         let source = self.source()?;
         ensure!(source["reason"] == "", "its pod source is {source}");
         Ok(())
@@ -155,22 +149,6 @@ impl<'a> Agent<'a> {
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
         Ok(all.filter(|event| event["kind"] == kind).collect())
-    }
-
-    /// Streams new events for at most [`wait::DEADLINE`].
-    pub fn follow(&self) -> Result<impl Iterator<Item = Value> + use<>> {
-        let mut stream = http::connect(&self.socket)?;
-        stream.set_read_timeout(Some(wait::DEADLINE))?;
-        http::send(&mut stream, "GET /api/v1/events")?;
-        let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
-        // The agent has subscribed to the events by the time it sends the HTTP headers.
-        lines
-            .find(String::is_empty)
-            .context("no stream of events")?;
-        let started = Instant::now();
-        Ok(lines
-            .take_while(move |_| started.elapsed() < wait::DEADLINE)
-            .filter_map(|line| serde_json::from_str(&line).ok()))
     }
 
     /// A pod's row in the snapshot; null if it has none.

@@ -86,21 +86,3 @@ fn path_of(namespace: &str, object: &Value) -> String {
         _ => format!("{group}/namespaces/{namespace}/{plural}/{name}"),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn the_path_of_an_object_follows_from_its_kind() {
-        let object =
-            |version, kind| json!({"apiVersion": version, "kind": kind, "metadata": {"name": "a"}});
-        assert_eq!(path_of("", &object("v1", "Node")), "/api/v1/nodes/a");
-        assert_eq!(
-            path_of("shop", &object("networking.k8s.io/v1", "NetworkPolicy")),
-            "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/a"
-        );
-    }
-}

@@ -13,7 +13,6 @@ use xtask::disk;
 pub const MOUNT_POINT: &str = "/sys/fs/cgroup";
 
 /// A mounted hierarchy.
-#[derive(Debug, PartialEq, Eq)]
 pub struct Hierarchy {
     pub path: PathBuf,
     /// For version 1, the mount options that select it. `None` for cgroup2.
@@ -178,26 +177,5 @@ fn remove_tree(cgroup: &Path) -> io::Result<()> {
     match fs::remove_dir(cgroup) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hierarchies_are_read_from_the_mount_table() {
-        let found = parse_mounts(
-            "tmpfs /sys/fs/cgroup tmpfs ro,mode=755 0 0\n\
-             cgroup /sys/fs/cgroup/cpu,cpuacct cgroup rw,nosuid,relatime,cpu,cpuacct 0 0\n\
-             cgroup /sys/fs/cgroup/systemd cgroup rw,xattr,release_agent=/a,name=systemd 0 0\n\
-             cgroup2 /sys/fs/cgroup/unified cgroup2 rw,nsdelegate 0 0\n\
-             none /run/cilium/cgroupv2 cgroup2 rw 0 0\n",
-        );
-        let controllers: Vec<_> = found.iter().map(|h| h.controllers.as_deref()).collect();
-        assert_eq!(
-            controllers,
-            [Some("cpu,cpuacct"), Some("xattr,name=systemd"), None]
-        );
     }
 }

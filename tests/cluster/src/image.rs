@@ -39,18 +39,6 @@ fn workload(folder: &Path, programs: &Programs) -> Result<PathBuf> {
     pack(folder, WORKLOAD)
 }
 
-/// Builds a stand-in for the image that a verdict's commands use.
-/// It contains busybox, and each of `programs` that is installed on this machine.
-pub fn tools_standin(folder: &Path, name: &str, programs: &[&str]) -> Result<PathBuf> {
-    let root = busybox_root(folder)?;
-    for program in programs {
-        if let Some(path) = sh::which(program) {
-            add_program(&path, program, &root)?;
-        }
-    }
-    pack(folder, name)
-}
-
 /// Creates the root folder of an image with busybox in it, and returns its path.
 fn busybox_root(folder: &Path) -> Result<PathBuf> {
     let root = folder.join("root");

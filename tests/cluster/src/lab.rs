@@ -41,7 +41,7 @@ pub struct Cluster {
     /// The folder with etcd and the programs of Kubernetes.
     pub programs: PathBuf,
     /// Replaces kube-proxy with `--platform cilium`.
-    pub balancer: Option<SocketBalancer>,
+    balancer: Option<SocketBalancer>,
     nodes: Vec<Machine>,
     policies: PolicyStandIn,
     footprint: Footprint,

@@ -25,7 +25,6 @@ pub mod network;
 mod node;
 pub mod objects;
 mod own_plugin;
-pub mod paste;
 pub mod pki;
 pub mod places;
 pub mod platforms;
@@ -33,7 +32,7 @@ pub mod player;
 mod policy_standin;
 mod runner;
 pub mod scene;
-pub mod scenes;
+mod scenes;
 pub mod soak;
 pub mod turns;
 pub mod workload;
@@ -55,8 +54,7 @@ use self::{
     lab::Cluster,
     layout::Layout,
     programs::Programs,
-    runner::Tally,
-    scenes::{Entry, Stage},
+    scenes::{Entry, Tier},
 };
 
 #[derive(Args)]
@@ -67,9 +65,9 @@ pub struct Options {
     /// Print the names of the chosen scenes, and start nothing
     #[arg(long)]
     list: bool,
-    /// Choose only among the scenes that need a quiet machine
-    #[arg(long)]
-    quiet_scenes: bool,
+    /// Choose only among the scenes of this tier
+    #[arg(long, value_enum)]
+    tier: Option<Tier>,
     /// Leave the cluster up until Ctrl-C. Only scenes that match a FILTER run
     #[arg(long)]
     keep: bool,
@@ -85,41 +83,36 @@ pub fn run(options: &Options) -> Result<()> {
     let chosen = choose(options);
     if options.list {
         for entry in chosen {
-            println!("{}", entry.test_name());
+            println!("{}", entry.name);
         }
         return Ok(());
     }
-    let mut tally = Tally::new(scenes::ALL.len() - chosen.len());
-    let done = if chosen.is_empty() && !options.keep {
-        sh::step("no scene has such a name; --list prints the names");
-        Ok(())
-    } else {
-        play(options, &chosen, &mut tally)
-    };
-    if done.is_err() {
-        tally.fail_the_rest(&chosen);
-    }
-    let passed = tally.finish();
-    done.and(passed)
+    ensure!(
+        options.keep || !chosen.is_empty(),
+        "no scene has such a name; --list prints the names"
+    );
+    play(options, &chosen)
 }
 
 fn choose(options: &Options) -> Vec<&'static Entry> {
     let wants_all = options.filters.is_empty() && (options.list || !options.keep);
-    let is_named = |name: String| options.filters.iter().any(|word| name.contains(word));
+    let is_named = |name: &str| options.filters.iter().any(|word| name.contains(word));
     let all = scenes::ALL.iter();
-    all.filter(|entry| wants_all || is_named(entry.test_name()))
-        .filter(|entry| !options.quiet_scenes || entry.stage == Stage::Quiet)
+    all.filter(|entry| wants_all || is_named(entry.name))
+        .filter(|entry| options.tier.is_none_or(|tier| tier == entry.tier))
         .collect()
 }
 
-fn play(options: &Options, chosen: &[&Entry], tally: &mut Tally) -> Result<()> {
+fn play(options: &Options, chosen: &[&Entry]) -> Result<()> {
     ensure!(sh::is_root()?, "a cluster needs root");
     let programs = match Programs::ensure(options.programs.as_deref())? {
         Ok(programs) => programs,
         Err(reason) => {
             let may_skip = env::var_os("CI").is_none() && !options.keep;
             ensure!(may_skip, "{reason}");
-            tally.skip_all(chosen, &reason);
+            for entry in chosen {
+                runner::skip(entry, &reason);
+            }
             return Ok(());
         }
     };
@@ -133,15 +126,14 @@ fn play(options: &Options, chosen: &[&Entry], tally: &mut Tally) -> Result<()> {
         started.elapsed()
     ));
     cluster.serve(|| {
-        runner::play(&cluster, chosen, options.keep, tally);
+        let played = runner::play(&cluster, chosen, options.keep);
         if options.keep {
             sh::step(cluster.instructions());
             while lifeline::check().is_ok() {
                 thread::sleep(Duration::from_millis(200));
             }
-            return Ok(());
         }
-        lifeline::check()
+        played
     })
 }
 

@@ -35,7 +35,7 @@ pub fn start_runtime(
 }
 
 /// Imports an image into the node's container runtime.
-pub fn import(node: &Machine, image: &Path) -> Result<()> {
+fn import(node: &Machine, image: &Path) -> Result<()> {
     let import = ["--namespace", "k8s.io", "images", "import"];
     sh::quietly(node.command("ctr").args(import).arg(image))
 }

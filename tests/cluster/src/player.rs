@@ -27,7 +27,7 @@ pub struct Player<'a, 'cluster> {
     pub together: usize,
     /// The age of the fault at the first question.
     pub after: Duration,
-    /// How often the question is repeated after a silent, partial or vague verdict.
+    /// How often the question is repeated while the verdict is silent, partial or vague. The fault is injected only once.
     pub retries: usize,
     /// Where the evidence is saved.
     pub folder: Option<&'a Path>,

@@ -3,20 +3,16 @@
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
-    sync::{Mutex, PoisonError},
 };
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use xtask::{build, sh};
 
 use super::{
     api::{elements, text},
     lab::Cluster,
     layout::{NODES, Policies, node_name},
-    lifeline, objects,
-    turns::Turn,
-    wait,
+    objects, wait,
     workload::{DNS_PORT, Report, TCP_PORT},
 };
 
@@ -83,36 +79,21 @@ impl Pod {
 pub struct Scene<'a> {
     pub cluster: &'a Cluster,
     pub namespace: String,
-    turn: Mutex<Turn<'a>>,
 }
 
 impl<'a> Scene<'a> {
-    /// Creates the namespace of a scene that takes no turns.
+    /// Creates the scene's namespace.
     pub fn create(cluster: &'a Cluster, name: &str) -> Result<Self> {
-        let scene = Self::new(cluster, name, Turn::default());
-        scene.create_namespace()?;
-        Ok(scene)
-    }
-
-    pub fn new(cluster: &'a Cluster, name: &str, turn: Turn<'a>) -> Self {
-        Self {
-            cluster,
-            namespace: name.replace('_', "-"),
-            turn: Mutex::new(turn),
-        }
-    }
-
-    pub fn create_namespace(&self) -> Result<()> {
+        let namespace = name.replace('_', "-");
         let object =
             |kind, name| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}});
-        self.cluster
-            .api
-            .apply("", &object("Namespace", &*self.namespace))?;
+        cluster.api.apply("", &object("Namespace", &*namespace))?;
         // The API server refuses pods until the ServiceAccount exists, and the controller that creates it may be slow.
+        let account = object("ServiceAccount", "default");
         wait::until("the namespace has an account", || {
-            self.apply(&object("ServiceAccount", "default"))
-        })
-        .map(drop)
+            cluster.api.apply(&namespace, &account)
+        })?;
+        Ok(Self { cluster, namespace })
     }
 
     /// Deletes all that the scene has created in its namespace. Does not wait.
@@ -138,14 +119,6 @@ impl<'a> Scene<'a> {
             ensure!(pods == 0, "{pods} are left");
             Ok(())
         })
-    }
-
-    /// Waits until the scenes that share the cluster have ended. This scene may then disrupt the node and its agent, while
-    /// other scenes do the same on other nodes. It must restore the node before it ends.
-    pub fn take_node(&self, node: usize) -> Result<()> {
-        let mut turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
-        turn.take_node(node);
-        lifeline::check()
     }
 
     /// The API path of something in the namespace, such as `/pods/cart`.
@@ -238,16 +211,6 @@ impl<'a> Scene<'a> {
             client,
         ];
         Report::parse(&self.cluster.kubectl(&exec)?)
-    }
-
-    /// Runs a client on a node as `UNIT.service`, and returns its report.
-    pub fn run_on_host(&self, node: usize, unit: &str, client: &str) -> Result<Report> {
-        let mut shell = self.cluster.node(node).command_of(unit, "sh");
-        shell.args([
-            "-ec",
-            &format!("xtask() {{ \"$XTASK\" \"$@\"; }}\n{client}"),
-        ]);
-        Report::parse(&sh::output(shell.env("XTASK", build::cluster_tests()))?)
     }
 
     /// Waits until the agent on the pod's node has counted `count` lookups of the pod with this outcome.

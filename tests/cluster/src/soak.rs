@@ -7,7 +7,6 @@ use xtask::{sh, tests_lock};
 
 use super::{
     lab::Cluster, layout::Layout, lifeline, programs::Programs, scene::Scene, scenes::healthy,
-    turns::Turns,
 };
 
 /// `tracer` is the binary of the agents.
@@ -18,11 +17,7 @@ pub fn run(tracer: &Path, time: Duration) -> Result<()> {
     let _lock = tests_lock::share()?;
     let cluster = Cluster::start(&programs, Layout::standard()?, &tracer)?;
     sh::step("three nodes, CoreDNS and the agents are ready");
-    let turns = Turns::new(1);
-    let scene = Scene::new(&cluster, healthy::NAME, turns.start(0));
-    let played = scene
-        .create_namespace()
-        .and_then(|()| healthy::run(&scene, time));
+    let played = healthy::run(&Scene::create(&cluster, healthy::NAME)?, time);
     // An interruption explains any other error.
     lifeline::check().and(played)?;
     println!("no finding, no Event and no alert in {time:.0?}");

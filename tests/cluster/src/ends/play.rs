@@ -9,12 +9,11 @@ use super::{
     grade,
     stage::Stage,
 };
-pub use crate::player::Player;
 use crate::{
     grade::{Outcome, Question},
     layout::node_name,
     lifeline::sleep_until,
-    player::Playable,
+    player::{Playable, Player},
 };
 
 /// So many calls in a row must show the cell's state before the question.

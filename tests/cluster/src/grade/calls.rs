@@ -10,11 +10,8 @@ const ENOUGH: usize = 5;
 /// What a fault is meant to do to the calls.
 #[derive(Clone, Copy)]
 pub enum Effect {
-    Healthy,
     /// A fifth of the packets is lost.
     RandomLoss,
-    /// The path works only from time to time.
-    Flapping,
     Outage,
 }
 
@@ -29,11 +26,9 @@ impl Effect {
         let [ok, slow, failed] = ["ok", "slow", "failed"]
             .map(|result| since.iter().filter(|call| **call == result).count());
         let is_as_intended = match self {
-            Self::Healthy => failed == 0 && ok >= ENOUGH,
             // Require at least a quarter of the expected loss rate, so that a short wait for the CPU does not
             // count as the fault.
             Self::RandomLoss => ok > 0 && slow + failed >= ENOUGH.max(since.len() / 20),
-            Self::Flapping => slow + failed >= ENOUGH.max(since.len() / 3),
             Self::Outage => since.ends_with(&["failed"; ENOUGH]),
         };
         let calls = format!("calls:  {ok} ok, {slow} slow, {failed} failed");

@@ -12,14 +12,13 @@ use super::{
     path::{Device, Point},
     truth::Truth,
 };
-pub use crate::player::Player;
 use crate::{
     grade::{
         Outcome,
         calls::{self, Effect},
     },
     lifeline::sleep_until,
-    player::Playable,
+    player::{Playable, Player},
 };
 
 impl Playable for Cell {

@@ -35,13 +35,8 @@ pub struct SocketBalancer {
     /// The cgroup of all pods, as a node sees it. Cilium uses the root cgroup. If the stand-in did, each reloaded program
     /// would briefly run after tracer's. That does not happen when Cilium updates its maps.
     cgroup: String,
-    nodes: Mutex<[Loaded; 3]>,
-}
-
-#[derive(Default)]
-struct Loaded {
-    backends: Backends,
-    is_frozen: bool,
+    /// What the programs of each node have.
+    nodes: Mutex<[Backends; 3]>,
 }
 
 impl SocketBalancer {
@@ -68,24 +63,19 @@ impl SocketBalancer {
             &api.list("/apis/discovery.k8s.io/v1/endpointslices")?,
         );
         for (node, loaded) in nodes.iter().zip(loaded.iter_mut()) {
-            if !loaded.is_frozen && loaded.backends != wanted {
+            if *loaded != wanted {
                 self.load(node, &wanted)?;
-                loaded.backends.clone_from(&wanted);
+                loaded.clone_from(&wanted);
             }
         }
         Ok(())
-    }
-
-    /// A frozen node keeps its programs and gets no updates, as when Cilium's agent is down.
-    pub fn set_frozen(&self, node: usize, is_frozen: bool) {
-        self.loaded()[node - 1].is_frozen = is_frozen;
     }
 
     /// Fails unless all nodes have this number of pods behind each port of the Service.
     pub fn has_backends(&self, service: &Value, pods: usize) -> Result<()> {
         for node in self.loaded().iter() {
             for (address, _) in ports(service) {
-                let found = node.backends.get(&address);
+                let found = node.get(&address);
                 let found = found.with_context(|| format!("a node lacks {address}"))?;
                 ensure!(found.len() == pods, "{address} has the backends {found:?}");
             }
@@ -105,7 +95,7 @@ impl SocketBalancer {
             .map(drop)
     }
 
-    fn loaded(&self) -> MutexGuard<'_, [Loaded; 3]> {
+    fn loaded(&self) -> MutexGuard<'_, [Backends; 3]> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -169,34 +159,4 @@ fn address(ip: &Value, port: &Value) -> Option<SocketAddrV4> {
         ip,
         port["port"].as_u64()?.try_into().ok()?,
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_port_leads_to_the_ready_endpoints_of_its_own_service() {
-        let service = |namespace, ip| {
-            json!({"metadata": {"namespace": namespace, "name": "web"},
-                   "spec": {"clusterIP": ip, "ports": [{"name": "http", "port": 80}]}})
-        };
-        let endpoint = |ip, is_ready| json!({"addresses": [ip], "conditions": {"ready": is_ready}});
-        let slice = json!({
-            "metadata": {"namespace": "shop", "labels": {"kubernetes.io/service-name": "web"}},
-            "ports": [{"name": "metrics", "port": 9090}, {"name": "http", "port": 8080}],
-            "endpoints": [endpoint("10.244.1.2", true), endpoint("10.244.1.3", false)],
-        });
-        let services = [
-            service("shop", "10.96.0.2"),
-            service("office", "10.96.0.3"),
-            service("headless", "None"),
-        ];
-        assert_eq!(
-            format!("{:?}", backends(&services, &[slice])),
-            "{10.96.0.2:80: {10.244.1.2:8080}, 10.96.0.3:80: {}}"
-        );
-    }
 }

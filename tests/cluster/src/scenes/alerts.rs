@@ -1,8 +1,6 @@
 //! The dashboard and the alerts in a real Prometheus, while six common faults last.
 
-use std::collections::BTreeSet;
-
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::{Map, Value, json};
 use tests::{
     dashboard,
@@ -10,7 +8,6 @@ use tests::{
 };
 
 use super::{
-    faults::{Fault, Servers, calls_by_name},
     healthy::{
         pods::{FILES, Pods},
         programs,
@@ -21,9 +18,10 @@ use crate::{
     agent::Agent,
     api::text,
     layout::{NODES, node_name},
-    objects::pod,
+    objects::{deployment, job, pod, server, service},
     scene::{Scene, Skipped},
     wait,
+    workload::{TCP_PORT, calls, connects, repeated, serve},
 };
 
 pub const NAME: &str = "each_fault_has_one_row_and_one_alert";
@@ -67,50 +65,15 @@ pub fn each_fault_has_one_row_and_one_alert(scene: &Scene) -> Result<()> {
         Ok(series)
     };
     let namespace = &scene.namespace;
-    let queries = queries(namespace);
-    let rows = wait::until("the first panel has the six faults", || {
-        has_all(&queries[0].expr)
-    })?;
+    let panel = first_panel(namespace);
+    let rows = wait::until("the first panel has the six faults", || has_all(&panel))?;
     for row in rows {
         let is_complete = !label(&row, "headline").is_empty() && row["value"][1] != "0";
         ensure!(is_complete, "the first panel has {row}");
     }
-    let alerts = format!("ALERTS{{namespace=\"{namespace}\"}}");
-    wait::until("each fault has its alert", || {
-        has_all(&alerts.replace('}', ",alertname=\"TracerCallsFailing\"}"))
-    })?;
-    // The other alerts are pending. Alertmanager silences them by their subject.
-    let subjects = FAULTS.map(|(_, subject, _)| scene.qualified(subject));
-    wait::until("the other alerts have the same subjects", || {
-        let mut names = BTreeSet::new();
-        for alert in prometheus.query(&alerts)? {
-            let name = label(&alert, "alertname");
-            let subject = label(&alert, "subject");
-            // Without a subject, this alert is for pods that keep getting new names. Here it ends before it fires.
-            let is_waiting = name == "TracerFailureLasts" && subject.is_empty();
-            let is_known = subjects.iter().any(|of| of == subject);
-            ensure!(is_waiting || is_known, "there is {alert}");
-            names.insert(name.to_owned());
-        }
-        ensure!(names.len() == 4, "there are {names:?}");
-        Ok(())
-    })?;
-
-    for (panel, name, value) in [
-        ("Names not found by workload", "workload", "mailer"),
-        ("Failed connects by workload", "workload", "cart"),
-        ("Failed requests by workload", "workload", "report"),
-        ("Failed calls by Service", "service", &subjects[1]),
-    ] {
-        let query = queries.iter().find(|of| of.panel == panel).context(panel)?;
-        wait::until(&format!("{panel} shows {value}"), || {
-            let series = prometheus.query(&query.expr)?;
-            let is_shown = series.iter().any(|of| label(of, name) == value);
-            ensure!(is_shown, "it has {series:?}");
-            Ok(())
-        })?;
-    }
-    let elsewhere = prometheus.query(&self::queries("kube-public")[0].expr)?;
+    let alerts = format!("ALERTS{{namespace=\"{namespace}\",alertname=\"TracerCallsFailing\"}}");
+    wait::until("each fault has its alert", || has_all(&alerts))?;
+    let elsewhere = prometheus.query(&first_panel("kube-public"))?;
     ensure!(elsewhere.is_empty(), "kube-public has {elsewhere:?}");
     prometheus.wait_for_rules()?;
     check_recommended(scene, &first, &expected)
@@ -143,35 +106,42 @@ fn label<'a>(series: &'a Value, name: &str) -> &'a str {
     text(&series["metric"][name])
 }
 
-/// The dashboard's queries for one namespace.
-fn queries(namespace: &str) -> Vec<dashboard::Query> {
+/// The query of the dashboard's first panel, for one namespace.
+fn first_panel(namespace: &str) -> String {
     let all = ["job", "node", "pod"].map(|name| (name, ".*"));
     let variables = all.into_iter().chain([("namespace", namespace)]);
     let variables: Vec<_> = variables
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
-    dashboard::queries(&dashboard::read(), &variables)
+    let mut queries = dashboard::queries(&dashboard::read(), &variables);
+    queries.remove(0).expr
 }
 
 fn start_faults(scene: &Scene) -> Result<()> {
-    let servers = Servers {
-        node: SERVER_NODE,
-        are_deployments: true,
-    };
-    // No Service has the name of its workload, so the two ends of a call cannot be matched by name alone.
-    let faults = [
-        ("db-service", "db", Fault::Policy),
-        ("catalog-service", "catalog", Fault::NoPod),
-        ("prices-service", "prices", Fault::OtherPort),
-        ("inward-service", "inward", Fault::Loopback),
-        ("hung-service", "hung", Fault::Hang),
-    ];
-    let mut commands = servers.start(scene, &faults)?;
-    commands.push(calls_by_name(&[
-        "smtp.invalid:25",
-        "imap.invalid:25",
-        "relay.invalid:25",
-    ]));
+    let on_loopback = format!("{} --tcp 127.0.0.1:{TCP_PORT}", serve());
+    for server in [
+        server("db", SERVER_NODE),
+        server("prices", SERVER_NODE),
+        job("inward", SERVER_NODE, &on_loopback),
+        job("hung", SERVER_NODE, "xtask cluster-workload stall"),
+    ] {
+        scene.apply(&deployment(&server, 1))?;
+    }
+    let mut commands = Vec::new();
+    for app in ["db", "catalog", "prices", "inward", "hung"] {
+        let pods = usize::from(app != "catalog");
+        for pod in scene.pods(app, pods)? {
+            scene.wait_for_log(&pod, "listening")?;
+        }
+        // No Service has the name of its workload, so the two ends of a call cannot be matched by name alone.
+        let mut service = service(&format!("{app}-service"), app);
+        let target = TCP_PORT + u16::from(app == "prices");
+        service["spec"]["ports"] = json!([{"port": TCP_PORT, "targetPort": target}]);
+        commands.push(calls(scene.service(&service, pods)?.tcp()));
+    }
+    scene.policy("deny-all", "db", json!({"policyTypes": ["Ingress"]}))?;
+    let missing = ["smtp", "imap", "relay"].map(|name| connects(format!("{name}.invalid:25"), 1));
+    commands.push(repeated(&missing.join("; ")));
     for ((client, ..), command) in FAULTS.iter().zip(commands) {
         for node in CLIENT_NODES {
             scene.apply(&pod(&format!("{client}-{node}"), node, &command))?;

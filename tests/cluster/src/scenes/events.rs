@@ -3,7 +3,14 @@
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
-use crate::{api::text, chart, layout::NODES, objects::pod, scene::Scene, wait, workload::lookups};
+use crate::{
+    api::text,
+    chart,
+    objects::pod,
+    scene::Scene,
+    wait,
+    workload::{lookups, repeated},
+};
 
 /// A pod fails until it has an Event.
 /// When the node's agent is replaced, the new agent increments that Event's count, and creates no second Event.
@@ -11,11 +18,7 @@ pub fn lasting_failure_becomes_an_event(scene: &Scene) -> Result<()> {
     let (cluster, api) = (scene.cluster, &scene.cluster.api);
     let (_, service) = scene.server(1)?;
     let client = lookups(service.dns(), "servfail.test", 5);
-    let [pod] = scene.start([pod(
-        "restless",
-        1,
-        &format!("for _ in $(seq 900); do {client}; sleep 1; done"),
-    )])?;
+    let [pod] = scene.start([pod("restless", 1, &repeated(&client))])?;
     let own = scene.path("/events?fieldSelector=involvedObject.name%3Drestless,source%3Dtracer");
     let event = wait::until("the pod has an Event", || {
         api.list(&own)?.pop().context("it has none")
@@ -23,13 +26,7 @@ pub fn lasting_failure_becomes_an_event(scene: &Scene) -> Result<()> {
     let shown = cluster.kubectl(&["describe", "pod", "-n", &scene.namespace, &pod.name])?;
     let next = format!("kubectl tracer why {}", scene.qualified(&pod.name));
     ensure!(shown.lines().any(|line| line.ends_with(&next)), "{shown}");
-    // An agent waits 30 s for an owner's name before it counts under `(unknown)`.
-    // The Event took as long, so this check also covers the scenes that ran meanwhile.
-    for node in NODES {
-        cluster.agent(node)?.knows_every_owner()?;
-    }
 
-    scene.take_node(pod.node)?;
     let event = scene.path(&format!("/events/{}", text(&event["metadata"]["name"])));
     api.patch(
         &event,

@@ -9,30 +9,24 @@ use crate::{
     wait,
 };
 
-/// A pod, the cause of its only finding, and words of that finding's sentence.
-pub type Expected<'a> = (&'a str, &'a str, &'a [&'a str]);
+/// A pod, and the cause of its only finding. The words of findings are checked on recordings.
+pub type Expected<'a> = (&'a str, &'a str);
+
+/// The findings of a verdict that are not over.
+pub fn ongoing(verdict: &Value) -> impl Iterator<Item = &Value> {
+    let all = elements(&verdict["findings"]).iter();
+    all.filter(|of| of["weight"] != "past" && of["over"] != true)
+}
 
 /// Waits until these pods of a node all have their finding at the same time. With `TRACER_RECORD`, then saves a recording.
 pub fn expect(scene: &Scene, node: usize, all: &[Expected], recording: &str) -> Result<()> {
-    let check = |(pod, cause, words): &Expected| {
+    let check = |(pod, cause): &Expected| {
         let verdict = scene.verdict_on(node, &[&scene.qualified(pod)])?;
-        let findings = elements(&verdict["findings"]).iter();
-        let own: Vec<&Value> = findings
-            .filter(|of| of["weight"] != "past" && of["over"] != true)
-            .collect();
-        let has_words = |of: &Value| {
-            words
-                .iter()
-                .all(|words| text(&of["sentence"]).contains(words))
-        };
-        let is_right = matches!(own[..], [only] if only["cause"] == *cause && has_words(only));
-        let found: Vec<_> = own
-            .iter()
-            .map(|of| (text(&of["cause"]), text(&of["sentence"])))
-            .collect();
+        let causes: Vec<&str> = ongoing(&verdict).map(|of| text(&of["cause"])).collect();
         ensure!(
-            is_right && tests::health::has_fault(&verdict),
-            "{pod} has {found:?}, not {cause} with {words:?}"
+            causes == [*cause] && tests::health::has_fault(&verdict),
+            "{pod} has {causes:?}, not {cause}: {:#}",
+            verdict["sentences"]
         );
         Ok(())
     };

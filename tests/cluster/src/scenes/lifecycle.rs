@@ -1,6 +1,8 @@
 //! What stays on the nodes after an upgrade, a rollback, and each way to remove tracer.
 
-use anyhow::{Result, ensure};
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use tests::in_kernel::InKernel;
 use xtask::{manifests, sh};
@@ -26,14 +28,16 @@ pub fn upgrades_keep_everything_and_uninstalls_nothing(scene: &Scene) -> Result<
     let cluster = scene.cluster;
     let (_, service) = scene.server(1)?;
     let [client] = scene.start([idle("client", CLIENT)])?;
-    let mut failed = 0;
-    let mut fail = || {
-        let report = scene.run(&client, &lookups(service.dns(), "servfail.test", 40))?;
-        failed += 40;
-        report.expect("servfail", 40).map(|()| failed)
-    };
-    scene.wait_for_lookups(&client, "servfail", fail()?)?;
+    let failing = lookups(service.dns(), "servfail.test", 40);
+    let fail = || scene.run(&client, &failing)?.expect("servfail", 40);
+    fail()?;
+    scene.wait_for_lookups(&client, "servfail", 40)?;
     let started = first_entry(scene, &client)?;
+    let keeps_history = || {
+        let found = first_entry(scene, &client)?;
+        ensure!(found == started, "the history has {found}, not {started}");
+        Ok(())
+    };
 
     let helm = |words: &[&str]| chart::helm(&cluster.control_plane, words);
     let chart = manifests::chart().display().to_string();
@@ -57,38 +61,63 @@ pub fn upgrades_keep_everything_and_uninstalls_nothing(scene: &Scene) -> Result<
         },
         &|| helm(&["rollback", RELEASE, "2"]),
     ];
-    for change in changes {
+    for (change, failed) in changes.into_iter().zip([80, 120]) {
         let before = cluster.agent(CLIENT)?.pod;
         change()?;
-        let failed = fail()?;
+        fail()?;
         wait::until("the node has a new agent", || {
             ensure!(cluster.agent(CLIENT)?.pod != before, "it has the old one");
             Ok(())
         })?;
         scene.wait_for_lookups(&client, "servfail", failed)?;
-        let found = first_entry(scene, &client)?;
-        ensure!(found == started, "the history has {found}, not {started}");
+        keeps_history()?;
     }
-    cluster.kubectl(&["rollout", "status", "-n", RELEASE, "daemonset/tracer"])?;
+    let roll_out = |daemonset| {
+        let status = ["rollout", "status", "--timeout=3m", "-n", RELEASE];
+        cluster.kubectl(&[&status[..], &[daemonset]].concat())
+    };
+    roll_out("daemonset/tracer")?;
+    // This deletes the agents' DaemonSet and their rights, as an uninstall does. The counters may start at 0.
+    upgrade("--set=fullnameOverride=renamed")?;
+    roll_out("daemonset/renamed")?;
+    keeps_history()?;
+
+    let uninstall = || helm(&["uninstall", RELEASE]);
+    check_removal(cluster, "helm uninstall", uninstall)?;
+    helm(&["install", RELEASE, &chart, "--set=podSource=cri"])?;
+    cluster.agent(CLIENT)?;
+    fail()?;
+    scene.wait_for_lookups(&client, "servfail", 40)?;
+    check_removal(cluster, "helm uninstall with podSource=cri", uninstall)?;
 
     let manifest = sh::root().join("deploy/tracer.yaml").display().to_string();
+    cluster.kubectl(&["apply", "-f", &manifest])?;
     // Kubernetes may delete the Secret with its account, before kubectl gets to it.
-    let removals: [&dyn Fn() -> Result<String>; 2] = [&|| helm(&["uninstall", RELEASE]), &|| {
-        cluster.kubectl(&["delete", "--ignore-not-found", "-f", &manifest])
-    }];
-    for remove in removals {
-        let all = in_kernel(cluster, &NODES)?;
-        let has_history = |node: &usize| cluster.node(*node).file(HISTORY).exists();
-        wait::until("each node has its history", || {
-            ensure!(NODES.iter().all(has_history), "one has none");
-            Ok(())
-        })?;
-        remove()?;
-        wait_until_gone(cluster, &all)?;
-        ensure!(!NODES.iter().any(has_history), "a history is left");
-        cluster.kubectl(&["apply", "-f", &manifest])?;
-    }
+    let delete = || cluster.kubectl(&["delete", "--ignore-not-found", "-f", &manifest]);
+    check_removal(cluster, "kubectl delete", delete)?;
+    cluster.kubectl(&["apply", "-f", &manifest])?;
     in_kernel(cluster, &NODES).map(drop)
+}
+
+/// Checks that `remove` leaves no pod, program, map or history on any node.
+fn check_removal(cluster: &Cluster, name: &str, remove: impl Fn() -> Result<String>) -> Result<()> {
+    let all = in_kernel(cluster, &NODES)?;
+    let has_history = |node: &usize| cluster.node(*node).file(HISTORY).exists();
+    wait::until("each node has its history", || {
+        ensure!(NODES.iter().all(has_history), "one has none");
+        Ok(())
+    })?;
+    let started = Instant::now();
+    remove()?;
+    wait::until("the agents' pods are gone", || {
+        ensure!(cluster.api.list(chart::AGENTS)?.is_empty(), "one is left");
+        Ok(())
+    })?;
+    let took = started.elapsed();
+    sh::step(format!("the agents' pods ended {took:.1?} after {name}"));
+    wait_until_gone(cluster, &all).context(name.to_owned())?;
+    ensure!(!NODES.iter().any(has_history), "{name} has left a history");
+    Ok(())
 }
 
 /// The time of the first entry about the pod in its node's history.

@@ -4,10 +4,10 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::{
-    objects::{idle, pod, service},
+    objects::{idle, service},
     scene::{Pod, Scene},
     wait,
-    workload::{DNS_PORT, TCP_PORT, calls, connects, lookups},
+    workload::{DNS_PORT, TCP_PORT, connects, lookups},
 };
 
 /// Runs a client in a pod until the pod's last event of this kind satisfies `is_wanted`.
@@ -48,16 +48,6 @@ pub fn events_name_the_service_and_its_pod(scene: &Scene) -> Result<()> {
     fail_until(scene, &clients[0], &rejected, "dns_failure", |event| {
         event["peer"]["service"] == scene.qualified("empty")
     })
-}
-
-/// `docs/dev/cluster.md` shows this scene as its example.
-pub fn service_without_endpoints_is_named(scene: &Scene) -> Result<()> {
-    let empty = scene.service(&service("empty", "nobody"), 0)?.tcp();
-    // The kernel limits ICMP errors for each pod, so only a quiet pod is refused every time.
-    let [_, quiet] = scene.start([pod("client", 2, &calls(empty)), idle("quiet", 2)])?;
-    let report = scene.run(&quiet, &connects(empty, 6))?;
-    report.expect("refused", 6)?;
-    scene.expect("client", "service-selects-no-pod", &["app=nobody"])
 }
 
 /// A policy allows a pod one TCP port, and no lookups.

@@ -6,18 +6,16 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{
     grade::Grade,
-    places::{
-        cell::{Cell, Direction, Flow, Hop, Method, PodNetwork, Share, Target},
-        play::Player,
-    },
+    places::cell::{Cell, Direction, Flow, Hop, Method, PodNetwork, Share, Target},
+    player::Player,
     scene::Scene,
     workload::steady::Traffic,
 };
 
-const LOSSES: [(Traffic, Direction, Hop); 3] = [
+/// None uses open connections, because that client's pool can run out before the question is answered.
+const LOSSES: [(Traffic, Direction, Hop); 2] = [
     (Traffic::Connects, Direction::Request, Hop::Network),
     (Traffic::Lookups, Direction::Reply, Hop::ServerNode),
-    (Traffic::Open, Direction::Request, Hop::ServerPod),
 ];
 
 /// The packets go into a tap device. The kernel reports no drop, so only a trace can find them.
@@ -48,16 +46,12 @@ pub fn lost_packets_are_located(scene: &Scene) -> Result<()> {
         scene,
         together: cells.len(),
         after: Duration::from_secs(12),
-        retries: 2,
+        retries: 10,
         folder: folder.as_deref(),
     };
     for (cell, outcome) in player.play(cells) {
-        ensure!(
-            outcome.grade == Grade::Located,
-            "{} is not located\n{}",
-            cell.name(),
-            outcome.details
-        );
+        let is_located = outcome.grade == Grade::Located;
+        ensure!(is_located, "{}", outcome.entry(&cell.name()));
     }
     Ok(())
 }

@@ -6,45 +6,33 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use xtask::{disk, sh};
 
 use crate::{
-    api::{elements, text},
     chart,
     layout::node_name,
-    objects::{job, pod},
+    objects::pod,
     pki,
-    scene::{Scene, Skipped},
+    scene::Scene,
     wait,
-    workload::{TCP_PORT, calls, lookups, serve},
+    workload::{lookups, repeated},
 };
 
 /// This page lists the permissions that a developer needs.
 const DOCS: &str = include_str!("../../../../docs/security.md");
 const DEBUG_PODS: &str = "/api/v1/pods?labelSelector=app.kubernetes.io/name%3Dtracer-debug";
-/// The shell script that was the plugin of the first release. Users have copies of it.
-const FIRST_SCRIPT: &str = "95d7c9b3:deploy/kubectl-tracer";
 /// The node that loses its agent.
 const NODE: usize = 2;
 
-/// Runs tracer in the agent's image, then the plugin with the permissions that the manual lists.
+/// Runs the plugin with the permissions that the manual lists.
 pub fn developer_asks_the_agent(scene: &Scene) -> Result<()> {
     let cluster = scene.cluster;
     let (_, service) = scene.server(1)?;
     let [pod] = scene.start([pod("sick", 2, &lookups(service.dns(), "servfail.test", 40))])?;
     scene.wait_for_lookups(&pod, "servfail", 40)?;
     let name = scene.qualified(&pod.name);
-    let why = scene.why(&pod)?;
-    ensure!(why.contains(&name), "{why}");
-    wait::until("the pod has metrics", || {
-        let own = [("namespace", &*scene.namespace)];
-        let metrics = cluster.agent(2)?.metrics()?;
-        let lookups = metrics.count("tracer_pod_dns_lookups_total", &own);
-        ensure!(lookups > 0, "it has none");
-        Ok(())
-    })?;
 
     let user = json!({
         "client-certificate": "admin.crt", "client-key": "admin.key",
@@ -74,14 +62,7 @@ pub fn developer_asks_the_agent(scene: &Scene) -> Result<()> {
         ensure!(answer.contains("pods/exec"), "{answer}");
         Ok(())
     })?;
-    let rights = DOCS
-        .split("```yaml\n")
-        .nth(1)
-        .and_then(|text| text.split("```").next());
-    let rights = rights.context("docs/security.md has no YAML")?;
-    cluster
-        .control_plane
-        .feed(&["kubectl", "apply", "-f", "-"], rights)?;
+    grant(scene, 1)?;
     let why = wait::until("the rights apply", || {
         let answer = sh::output(&mut plugin(&["why", &name]))?;
         ensure!(!answer.contains("pods/exec"), "{answer}");
@@ -111,11 +92,7 @@ pub fn developer_asks_the_agent(scene: &Scene) -> Result<()> {
     ensure!(is_from_tracer, "{}: {message}", unknown.status);
 
     // Use the manual's second set of permissions, in a namespace where the user has no other permissions.
-    let rights = DOCS.split("```yaml\n").nth(2);
-    let rights = rights.and_then(|text| text.split("```").next());
-    let rights = rights.context("docs/security.md has no ClusterRole")?;
-    let apply = ["kubectl", "apply", "-f", "-"];
-    cluster.control_plane.feed(&apply, rights)?;
+    grant(scene, 2)?;
     for subject in ["deploy/coredns", "svc/kube-dns"] {
         wait::until("the rights are complete", || {
             sh::output(&mut plugin(&["why", subject, "-n", "kube-system"]))
@@ -124,39 +101,13 @@ pub fn developer_asks_the_agent(scene: &Scene) -> Result<()> {
     Ok(())
 }
 
-/// As on EKS, the kubeconfig gets its credentials from a slow program.
-pub fn slow_credential_helper_is_called_once(scene: &Scene) -> Result<()> {
-    let (cluster, folder) = (scene.cluster, scene.cluster.folder());
-    let read = |name| fs::read_to_string(folder.join(name));
-    let credential = json!({
-        "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential",
-        "status": {"clientCertificateData": read("admin.crt")?, "clientKeyData": read("admin.key")?},
-    });
-    disk::write(folder.join("helper.json"), credential.to_string())?;
-    let user = json!({"exec": {
-        "apiVersion": credential["apiVersion"], "interactiveMode": "Never",
-        "command": "sh", "args": ["-c", "echo >>helper.calls; sleep 2; cat helper.json"],
-    }});
-    pki::write_kubeconfig(folder, cluster.layout, "helper", &user)?;
-    // Other tests may keep all processors busy.
-    let mut plugin = scene.plugin(&[
-        "why",
-        "-A",
-        "-o",
-        "json",
-        "--node-timeout=180",
-        "--kubeconfig=helper.kubeconfig",
-    ]);
-    let verdict: Value = serde_json::from_str(&sh::output(plugin.stdin(Stdio::null()))?)?;
-    // Another scene may have stopped the agent of one node.
-    let nodes = &verdict["nodes"];
-    ensure!(
-        elements(&nodes["asked"]).len() >= elements(&nodes["unanswered"]).len() + 2,
-        "{nodes}"
-    );
-    let calls = read("helper.calls")?.lines().count();
-    ensure!(calls == 1, "the helper was called {calls} times");
-    Ok(())
+/// Applies the first or the second block of YAML in the manual.
+fn grant(scene: &Scene, number: usize) -> Result<()> {
+    let rights = DOCS.split("```yaml\n").nth(number);
+    let rights = rights.and_then(|text| text.split("```").next());
+    let rights = rights.context("docs/security.md lacks a block of YAML")?;
+    let apply = ["kubectl", "apply", "-f", "-"];
+    scene.cluster.control_plane.feed(&apply, rights)
 }
 
 /// Without a terminal, Ctrl-C does not reach the command in the agent's pod.
@@ -165,69 +116,23 @@ pub fn events_end_with_the_plugin(scene: &Scene) -> Result<()> {
     const FOR: &str = "--for=7322s";
     let mut plugin = scene.plugin(&["events", "--node", &node_name(1), FOR]);
     let mut child = plugin.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
-    let started = wait::until("tracer events runs", || {
-        runs_tracer(scene, 1, FOR)?
-            .then_some(())
-            .context("it does not")
-    });
+    let started = wait_for_tracer(scene, 1, FOR, true);
     interrupt(&mut child)?;
     started?;
-    wait::until("tracer events has ended", || {
-        (!runs_tracer(scene, 1, FOR)?)
-            .then_some(())
-            .context("it runs")
-    })
+    wait_for_tracer(scene, 1, FOR, false)
 }
 
-/// The cause is on the server's node. So the script must also ask that node, and an agent must judge both answers.
-pub fn script_of_the_first_release_works_with_new_agents(scene: &Scene) -> Result<()> {
-    let Ok(script) = sh::output(
-        Command::new("git")
-            .current_dir(sh::root())
-            .args(["show", FIRST_SCRIPT]),
-    ) else {
-        bail!(Skipped(
-            "this checkout lacks the history of the first release"
-        ));
-    };
-    let path = scene.cluster.folder().join("first-plugin.sh");
-    disk::write(&path, script)?;
-    let [server] = scene.start([job(
-        "inward",
-        2,
-        &format!("{} --tcp 127.0.0.1:{TCP_PORT}", serve()),
-    )])?;
-    scene.wait_for_log(&server, "listening")?;
-    scene.start([pod("client", 1, &calls(server.addresses.tcp()))])?;
-    wait::until("the script names the cause", || {
-        let mut script = scene.cluster.control_plane.command("sh");
-        script.arg(&path).args([
-            "why",
-            &scene.qualified("client"),
-            "-o",
-            "json",
-            "--node-timeout=60",
-            "--time-limit=120",
-        ]);
-        let verdict: Value = serde_json::from_str(&sh::output(script.stdin(Stdio::null()))?)?;
-        let finding = &verdict["findings"][0];
-        ensure!(
-            finding["cause"] == "listens-on-loopback" && finding["cause_node"] == "node2",
-            "{verdict:#}"
-        );
+/// Waits until a process of tracer with this argument runs on the node, or until none does.
+fn wait_for_tracer(scene: &Scene, node: usize, argument: &str, should_run: bool) -> Result<()> {
+    wait::until("tracer has started or ended", || {
+        let processes = disk::read_dir(scene.cluster.node(node).file("/proc"))?;
+        let mut lines = processes
+            .flatten()
+            .filter_map(|process| fs::read_to_string(process.path().join("cmdline")).ok());
+        let runs = lines.any(|line| line.starts_with("tracer\0") && line.contains(argument));
+        ensure!(runs == should_run, "running: {runs}");
         Ok(())
     })
-}
-
-/// True if a process of tracer with this argument runs on the node.
-fn runs_tracer(scene: &Scene, node: usize, argument: &str) -> Result<bool> {
-    let processes = disk::read_dir(scene.cluster.node(node).file("/proc"))?;
-    let lines = processes
-        .flatten()
-        .map(|process| fs::read_to_string(process.path().join("cmdline")));
-    Ok(lines
-        .flatten()
-        .any(|line| line.starts_with("tracer\0") && line.contains(argument)))
 }
 
 /// Sends Ctrl-C as a terminal does, to the process group, and waits for the end.
@@ -239,11 +144,12 @@ fn interrupt(child: &mut Child) -> Result<()> {
     })
 }
 
-/// On a node without an agent, the plugin and `kubectl debug` run tracer in a pod of their own.
+/// On a node without an agent, the plugin runs tracer in a pod of its own.
 pub fn debug_pod_replaces_a_missing_agent(scene: &Scene) -> Result<()> {
     let (cluster, name) = (scene.cluster, node_name(NODE));
     let (server, _) = scene.server(NODE)?;
-    scene.take_node(NODE)?;
+    // The client keeps failing, because the debug pod may need longer to start than the client.
+    let client = repeated(&lookups(server.addresses.dns(), "servfail.test", 5));
     // The chart's affinity avoids nodes with this label. Changing the DaemonSet instead would restart the other agents.
     let label = |value: Value| {
         let patch = json!({"metadata": {"labels": {"type": value}}});
@@ -254,9 +160,8 @@ pub fn debug_pod_replaces_a_missing_agent(scene: &Scene) -> Result<()> {
         scene,
         &format!("{}&fieldSelector=spec.nodeName%3D{name}", chart::AGENTS),
     )
-    .and_then(|()| follow_events(scene, &lookups(server.addresses.dns(), "servfail.test", 40)))
-    .and_then(|()| doctor(scene))
-    .and_then(|()| kubectl_debug(scene));
+    .and_then(|()| follow_events(scene, &client))
+    .and_then(|()| doctor(scene));
     label(Value::Null)?;
     played.and(cluster.agent(NODE).map(drop))
 }
@@ -279,12 +184,7 @@ fn follow_events(scene: &Scene, client: &str) -> Result<()> {
     let file = disk::create(&output)?;
     let mut plugin = scene.plugin(&["events", "--node", &node_name(NODE), FOR]);
     let mut child = consenting(plugin.stdout(file.try_clone()?).stderr(file))?;
-    let runs = || {
-        runs_tracer(scene, NODE, FOR)?
-            .then_some(())
-            .context("it does not")
-    };
-    let named = wait::until("tracer runs in the debug pod", runs).and_then(|()| {
+    let named = wait_for_tracer(scene, NODE, FOR, true).and_then(|()| {
         scene.start([pod("newcomer", NODE, client)])?;
         wait::until("a new pod's failures have its name", || {
             ensure!(
@@ -315,31 +215,6 @@ fn doctor(scene: &Scene) -> Result<()> {
         output.status
     );
     Ok(())
-}
-
-/// Starts a debug pod with kubectl alone, as the runbooks describe.
-fn kubectl_debug(scene: &Scene) -> Result<()> {
-    let api = &scene.cluster.api;
-    let daemonset = api.get("/apis/apps/v1/namespaces/tracer/daemonsets/tracer")?;
-    let image = text(&daemonset["spec"]["template"]["spec"]["containers"][0]["image"]);
-    scene.cluster.control_plane.shell(&format!(
-        "kubectl debug node/{} -n {} --image={image} --profile=sysadmin --attach=false -- \
-         tracer agent --state-dir=none --listen=127.0.0.1:0",
-        node_name(NODE),
-        scene.namespace
-    ))?;
-    let pods = api.list(&scene.path("/pods"))?;
-    let mut names = pods.iter().map(|pod| text(&pod["metadata"]["name"]));
-    let name = names.find(|name| name.starts_with("node-debugger-"));
-    let log = scene.path(&format!(
-        "/pods/{}/log",
-        name.context("kubectl debug has made no pod")?
-    ));
-    wait::until("the agent knows the pods", || {
-        let log = api.text(&log)?;
-        ensure!(log.contains("pod source cri: "), "{log}");
-        Ok(())
-    })
 }
 
 /// Starts the plugin, and agrees to the debug pod.

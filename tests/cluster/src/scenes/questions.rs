@@ -4,9 +4,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 use xtask::disk;
 
+use super::findings::ongoing;
 use crate::{
     api::{elements, text},
-    layout::{Network, node_name},
+    layout::{NODES, Network, node_name},
     network::TUNNEL_PORT,
     objects::{daemonset, job, pod, server, service},
     scene::{Scene, Skipped},
@@ -32,9 +33,7 @@ fn findings<'a>(scene: &Scene, verdict: &'a Value, pod: &str) -> Vec<&'a Value> 
             .iter()
             .any(|pod| text(pod).starts_with(&name))
     };
-    let all = elements(&verdict["findings"]).iter().filter(has_pod);
-    all.filter(|of| of["weight"] != "past" && of["over"] != true)
-        .collect()
+    ongoing(verdict).filter(has_pod).collect()
 }
 
 /// Like [`findings`], but fails unless there is exactly one.
@@ -140,26 +139,15 @@ pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
         findings(scene, &of_others, "to-").is_empty(),
         "{of_others:#}"
     );
-    wait::until("the timeline has both nodes", || {
+    wait::until("the timeline has both nodes and all causes", || {
         let timeline = scene.ask(&["why", "-n", namespace, "--since", "10m"])?;
-        let nodes = ["node1: ", "node2: "];
-        ensure!(
-            nodes.iter().all(|node| timeline.contains(node)),
-            "{timeline}"
-        );
-        Ok(())
-    })?;
-
-    wait::until("the stories have the causes of the verdict", || {
-        let timeline = scene.ask(&["why", "-n", namespace, "--since", "10m"])?;
-        for (_, cause, ..) in FAULTS {
-            ensure!(
-                timeline.contains(&format!("[{cause}]")),
-                "{cause}: {timeline}"
-            );
+        let causes = FAULTS.map(|(_, cause, ..)| format!("[{cause}]"));
+        for word in causes.iter().map(|of| &**of).chain(["node1: ", "node2: "]) {
+            ensure!(timeline.contains(word), "it lacks {word}: {timeline}");
         }
         Ok(())
     })?;
+    check_other_commands(scene)?;
 
     let file = scene.cluster.folder().join("cluster.recording");
     let agent = scene.cluster.agent(2)?.pod;
@@ -171,6 +159,29 @@ pub fn causes_on_other_nodes_are_named(scene: &Scene) -> Result<()> {
         ))?;
         check(scene, &serde_json::from_str(&judged)?, FAULTS[0])
     })
+}
+
+/// `top`, `events` and `doctor` cover all nodes too.
+fn check_other_commands(scene: &Scene) -> Result<()> {
+    let namespace = &*scene.namespace;
+    wait::until("top has the cause on the server's node", || {
+        let top = scene.ask(&["top", "--once", "-n", namespace])?;
+        ensure!(top.contains(FAULTS[0].1), "{top}");
+        Ok(())
+    })?;
+    wait::until("each node has sent an event", || {
+        let words = ["events", "--since=20s", "--for=1s", "-ojson"];
+        let lines = scene.ask(&[&words[..], &["-n", namespace]].concat())?;
+        let events = lines.lines().map(serde_json::from_str::<Value>);
+        let events = events.collect::<Result<Vec<_>, _>>()?;
+        let has_sent = |node| events.iter().any(|of| of["node"] == node_name(node));
+        ensure!(NODES.into_iter().all(has_sent), "{lines}");
+        Ok(())
+    })?;
+    let doctor = scene.ask(&["doctor"])?;
+    let rows = doctor.lines().filter(|row| row.starts_with("node"));
+    ensure!(rows.count() == NODES.len(), "{doctor}");
+    Ok(())
 }
 
 /// Starts two servers on node 3. Each has a client on each of the other nodes. Pods on node 3 call the other nodes.

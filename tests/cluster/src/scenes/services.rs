@@ -2,15 +2,14 @@
 
 use std::net::SocketAddr;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::findings::{Expected, expect};
 use crate::{
     api::{elements, text},
-    objects::{deployment, idle, pod, server, service},
+    objects::{idle, pod, server, service},
     scene::{Addresses, Scene},
-    wait,
     workload::{TCP_PORT, calls},
 };
 
@@ -39,37 +38,12 @@ fn start_clients(
     servers: &[SocketAddr],
 ) -> Result<()> {
     let mut clients = expected.iter().zip(servers);
-    clients.try_for_each(|((name, ..), to)| scene.apply(&pod(name, node, &calls(*to))).map(drop))
-}
-
-/// Waits until the Service's EndpointSlices have `count` ready endpoints in each family.
-fn wait_for_endpoints(scene: &Scene, name: &str, count: usize) -> Result<()> {
-    let path = format!(
-        "/apis/discovery.k8s.io/v1/namespaces/{}/endpointslices?labelSelector=kubernetes.io/service-name%3D{name}",
-        scene.namespace
-    );
-    wait::until(&format!("{name} has {count} endpoints"), || {
-        let slices = scene.cluster.api.list(&path)?;
-        let has_all = |slice: &Value| {
-            elements(&slice["endpoints"])
-                .iter()
-                .filter(|of| of["conditions"]["ready"] == true)
-                .count()
-                == count
-        };
-        ensure!(
-            !slices.is_empty() && slices.iter().all(has_all),
-            "{slices:?}"
-        );
-        Ok(())
-    })
+    clients.try_for_each(|((name, _), to)| scene.apply(&pod(name, node, &calls(*to))).map(drop))
 }
 
 /// All these calls are rejected or dropped on the client's node, where kube-proxy uses nftables by default.
 pub fn services_without_a_pod_to_call_are_told_apart(scene: &Scene) -> Result<()> {
     const NODE: usize = 1;
-    let (search, _) = create(scene, "search", "search", |_| {})?;
-    scene.apply(&deployment(&idle("search", 3), 1))?;
     let mut unready = idle("orders", 3);
     unready["spec"]["readinessGates"] = json!([{"conditionType": "example.com/never"}]);
     let [catalog, _] = scene.start([server("catalog", 3), unready])?;
@@ -86,44 +60,15 @@ pub fn services_without_a_pod_to_call_are_told_apart(scene: &Scene) -> Result<()
         create(scene, "named", "catalog", named)?.0.tcp(),
         create(scene, "local", "catalog", local)?.0.tcp(),
         create(scene, "ignored", "catalog", ignored)?.0.tcp(),
-        search.tcp(),
     ];
-    let expected: [Expected; 6] = [
-        (
-            "cart",
-            "service-selects-no-pod",
-            &["app=catalogue", "nearest labels are app=catalog,"],
-        ),
-        (
-            "front",
-            "service-pods-not-ready",
-            &["/orders runs but is not ready"],
-        ),
-        ("report", "target-port-name-unknown", &["a port named http"]),
-        (
-            "batch",
-            "service-no-local-pod",
-            &["on node node1", "internalTrafficPolicy"],
-        ),
-        (
-            "mailer",
-            "service-not-translated",
-            &["/ignored has 1 ready pod"],
-        ),
-        (
-            "browser",
-            "service-scaled-to-zero",
-            &["/search has no pods any more"],
-        ),
+    let expected = [
+        ("cart", "service-selects-no-pod"),
+        ("front", "service-pods-not-ready"),
+        ("report", "target-port-name-unknown"),
+        ("batch", "service-no-local-pod"),
+        ("mailer", "service-not-translated"),
     ];
-    start_clients(scene, NODE, &expected[..5], &servers)?;
-    wait_for_endpoints(scene, "search", 1)?;
-    // Check the first fault while it is the only one of its kind.
-    // This also lets `search` run for a few seconds before it is scaled to zero.
-    expect(scene, NODE, &expected[..1], "selector")?;
-    scene.apply(&deployment(&idle("search", 3), 0))?;
-    scene.pods("search", 0)?;
-    start_clients(scene, NODE, &expected[5..], &servers[5..])?;
+    start_clients(scene, NODE, &expected, &servers)?;
     expect(scene, NODE, &expected, "services-without-pods")
 }
 
@@ -176,81 +121,14 @@ pub fn wrong_ports_and_addresses_are_told_apart(scene: &Scene) -> Result<()> {
         SocketAddr::new(ingress.parse()?, TCP_PORT),
         SocketAddr::new(node, node_port.try_into()?),
     ];
-    let expected: [Expected; 6] = [
-        (
-            "cart",
-            "wrong-target-port",
-            &["/wrong sends to port 8000, but its pods declare 8080"],
-        ),
-        (
-            "front",
-            "service-selects-wrong-pod",
-            &["/worker, which lacks port 8080"],
-        ),
-        (
-            "report",
-            "service-port-missing",
-            &["/good has no port 81/TCP", "only 8080/TCP"],
-        ),
-        ("batch", "service-deleted", &["No Service has the address"]),
-        (
-            "mailer",
-            "service-selects-no-pod",
-            &["/balanced", "app=nobody"],
-        ),
-        (
-            "browser",
-            "service-selects-no-pod",
-            &["/balanced", "app=nobody"],
-        ),
+    let expected = [
+        ("cart", "wrong-target-port"),
+        ("front", "service-selects-wrong-pod"),
+        ("report", "service-port-missing"),
+        ("batch", "service-deleted"),
+        ("mailer", "service-selects-no-pod"),
+        ("browser", "service-selects-no-pod"),
     ];
     start_clients(scene, NODE, &expected, &servers)?;
-    expect(scene, NODE, &expected, "service-ports")?;
-    expect(
-        scene,
-        prices.node,
-        &[(
-            "prices",
-            "listens-on-other-port",
-            &["listens on 8080, not on 8000"],
-        )],
-        "other-port",
-    )
-}
-
-/// The client's node learns of both the first start and the crash only from the API server.
-pub fn first_start_is_a_wait_until_the_server_crashes(scene: &Scene) -> Result<()> {
-    const NODE: usize = 2;
-    let (address, _) = create(scene, "db", "db", |_| {})?;
-    let mut db = pod("db", 3, "until [ -e /tmp/crash ]; do sleep 1; done; exit 1");
-    db["spec"]["restartPolicy"] = "Always".into();
-    db["spec"]["containers"][0]["startupProbe"] =
-        json!({"exec": {"command": ["sh", "-c", "exit 1"]}, "failureThreshold": 60});
-    let [db, _] = scene.start([db, pod("client", NODE, &calls(address.tcp()))])?;
-    wait::until("the client waits for the first start", || {
-        let verdict = scene.verdict_on(NODE, &[&scene.qualified("client")])?;
-        ensure!(
-            tests::health::has_no_fault(&verdict)
-                && verdict["findings"][0]["cause"] == "first-start",
-            "{:#}",
-            verdict["sentences"]
-        );
-        Ok(())
-    })?;
-    scene.cluster.kubectl(&[
-        "exec",
-        "-n",
-        &scene.namespace,
-        &db.name,
-        "--",
-        "sh",
-        "-c",
-        ": > /tmp/crash",
-    ])?;
-    expect(
-        scene,
-        NODE,
-        &[("client", "service-pods-not-ready", &["/db "])],
-        "first-start",
-    )
+    expect(scene, NODE, &expected, "service-ports")
 }

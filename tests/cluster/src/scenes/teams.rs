@@ -6,9 +6,10 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use xtask::{setup::mcp_sdk, sh};
 
-use super::{findings, lifecycle};
+use super::findings;
 use crate::{
     api::{elements, text},
+    layout::NODES,
     objects::{deployment, job, pod, server, service},
     scene::{Pod, Scene},
     wait,
@@ -17,23 +18,15 @@ use crate::{
 
 /// The scene that needs the MCP SDK.
 pub const MCP: &str = "mcp_client_gets_a_verdict";
-/// The other scenes of this stage use up the Event quotas of the other nodes.
+/// The scenes that run meanwhile have their lasting faults on the other nodes, and use those agents' quotas of Events.
 const NODE: usize = 3;
 const OTHER_NAMESPACE: &str = "hidden-team";
-const NO_POD: &str = "service-selects-no-pod";
+const LOOPBACK: &str = "listens-on-loopback";
 
 /// One fault hits two namespaces on the same node, so the agent's finding names both.
 pub fn viewer_sees_only_one_namespace(scene: &Scene) -> Result<()> {
-    const CAUSE: &str = "listens-on-loopback";
     let api = &scene.cluster.api;
-    let inward = job(
-        "inward",
-        NODE,
-        &format!("{} --tcp 127.0.0.1:{TCP_PORT}", serve()),
-    );
-    let [inward, _] = scene.start([inward, server("repaired", NODE)])?;
-    scene.wait_for_log(&inward, "listening")?;
-    let client = calls(scene.service(&service("prices", "inward"), 1)?.tcp());
+    let (inward, client) = start_inward(scene)?;
     api.apply(
         "",
         &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": OTHER_NAMESPACE}}),
@@ -45,14 +38,14 @@ pub fn viewer_sees_only_one_namespace(scene: &Scene) -> Result<()> {
         })?;
         let cart = start_cart(scene, &client)?;
         for pod in [&cart, &inward] {
-            findings::event(scene, &pod.name, CAUSE)?;
+            findings::event(scene, &pod.name, LOOPBACK)?;
         }
         let whole = scene.why(&inward)?;
         ensure!(whole.contains(OTHER_NAMESPACE), "{whole}");
         let answer = ask(scene, "deploy/cart")?;
         ensure!(
             answer.contains("/cart: fails")
-                && answer.contains(CAUSE)
+                && answer.contains(LOOPBACK)
                 && answer.contains("127.0.0.1:8080"),
             "{answer}"
         );
@@ -80,9 +73,19 @@ pub fn viewer_sees_only_one_namespace(scene: &Scene) -> Result<()> {
     };
     play().and(api.delete(&other))?;
 
+    // An agent waits 30 s for an owner's name before it counts under `(unknown)`.
+    // The Events took as long, so this check also covers the scenes that ran meanwhile.
+    NODES
+        .into_iter()
+        .try_for_each(|node| scene.cluster.agent(node)?.knows_every_owner())
+}
+
+/// The agent updates its Event about a minute after the repair.
+pub fn viewer_sees_that_a_fault_is_over(scene: &Scene) -> Result<()> {
+    scene.start([server("repaired", NODE)])?;
+    let (_, client) = start_inward(scene)?;
+    findings::event(scene, &start_cart(scene, &client)?.name, LOOPBACK)?;
     scene.service(&service("prices", "repaired"), 1)?;
-    // The rest is a long wait that needs only this node's agent, so other scenes may disturb the other nodes.
-    scene.take_node(NODE)?;
     wait::until("the fault is over", || {
         let answer: Value = serde_json::from_str(&ask(scene, "deploy/cart -o json")?)?;
         ensure!(
@@ -93,53 +96,27 @@ pub fn viewer_sees_only_one_namespace(scene: &Scene) -> Result<()> {
     })
 }
 
-/// With the chart's defaults, tracer creates no Events.
-pub fn viewer_is_not_told_fine_without_events(scene: &Scene) -> Result<()> {
-    let agents = scene
-        .cluster
-        .api
-        .text("/apis/apps/v1/namespaces/tracer/daemonsets/tracer")?;
-    // In a full run, the scene that reinstalls the chart without Events has already run.
-    if agents.contains("--kubernetes-events") {
-        lifecycle::upgrades_keep_everything_and_uninstalls_nothing(scene)?;
-    }
-    let cart = start_failing_cart(scene)?;
-    wait::until("the agent knows the fault", || {
-        let verdict = scene.why(&cart)?;
-        ensure!(verdict.contains(NO_POD), "{verdict}");
-        Ok(())
-    })?;
-    let answer = ask(scene, "deploy/cart")?;
-    let question = format!("kubectl tracer why deployment/cart -n {}", scene.namespace);
-    let has_all = [
-        "/cart: nothing is known\n",
-        "kubernetesEvents=true",
-        &question,
-    ]
-    .iter()
-    .all(|of| answer.contains(of));
-    ensure!(has_all, "{answer}");
-    Ok(())
-}
-
 /// The client is the official MCP SDK for Python. The checks are in `mcp_client.py`.
 pub fn mcp_client_gets_a_verdict(scene: &Scene) -> Result<()> {
     let sdk = mcp_sdk::ensure()?;
-    start_failing_cart(scene)?;
+    let empty = scene.service(&service("prices", "nobody"), 0)?;
+    start_cart(scene, &calls(empty.tcp()))?;
     let mut python = scene.cluster.control_plane.command(sdk.python);
     python
         .args(["-c", include_str!("mcp_client.py")])
         .arg(scene.cluster.plugins())
-        .args([&scene.namespace, NO_POD])
+        .args([&scene.namespace, "service-selects-no-pod"])
         .env("PYTHONPATH", sdk.folder);
     sh::quietly(&mut python)
 }
 
-fn start_failing_cart(scene: &Scene) -> Result<Pod> {
-    start_cart(
-        scene,
-        &calls(scene.service(&service("prices", "nobody"), 0)?.tcp()),
-    )
+/// Starts a server that listens only on loopback, behind the Service `prices`. Returns it, and the command of a client.
+fn start_inward(scene: &Scene) -> Result<(Pod, String)> {
+    let on_loopback = format!("{} --tcp 127.0.0.1:{TCP_PORT}", serve());
+    let [inward] = scene.start([job("inward", NODE, &on_loopback)])?;
+    scene.wait_for_log(&inward, "listening")?;
+    let prices = scene.service(&service("prices", "inward"), 1)?;
+    Ok((inward, calls(prices.tcp())))
 }
 
 /// Starts the Deployment `cart`, and gives the user `viewer` the role `view`.

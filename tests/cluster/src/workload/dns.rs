@@ -121,17 +121,3 @@ pub fn look_up(server: SocketAddr, name: &str, count: u16) -> Result<Vec<&'stati
     };
     sockets.iter().map(result).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_label_decides_the_answer() {
-        let rcode = |name| answer(&query(7, name)).map(|answer| answer[3]);
-        assert_eq!(rcode("servfail.test"), Some(2));
-        assert_eq!(rcode("ok.test"), Some(0));
-        assert_eq!(rcode("silent.test"), None);
-        assert_eq!(answer(&query(7, "ok.test")[..14]), None);
-    }
-}

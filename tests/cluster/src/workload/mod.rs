@@ -7,12 +7,7 @@ pub mod logged;
 pub mod steady;
 mod tcp;
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    thread,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeMap, net::SocketAddr, thread, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
@@ -67,7 +62,6 @@ pub enum Role {
 /// What a client prints at its end.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Report {
-    pub started: SystemTime,
     /// How often it got each result.
     results: BTreeMap<String, u64>,
 }
@@ -119,8 +113,12 @@ pub fn keeps_connecting(server: SocketAddr) -> String {
     format!("{} --timeout 1", connects(server, 600))
 }
 
+/// The shell command that runs a client again after each pause of a second, for ten minutes or more.
+pub fn repeated(client: &str) -> String {
+    format!("for _ in $(seq 600); do {client}; sleep 1; done")
+}
+
 pub fn run(role: &Role) -> Result<()> {
-    let started = SystemTime::now();
     let all = match role {
         Role::Serve { tcp } => {
             let socket = dns::bind(DNS_PORT)?;
@@ -153,6 +151,6 @@ pub fn run(role: &Role) -> Result<()> {
     for result in all {
         *results.entry(result.to_owned()).or_default() += 1;
     }
-    println!("{}", serde_json::to_string(&Report { started, results })?);
+    println!("{}", serde_json::to_string(&Report { results })?);
     Ok(())
 }

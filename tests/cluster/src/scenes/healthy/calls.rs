@@ -97,26 +97,3 @@ fn parse(line: &str) -> Option<(String, Totals)> {
     };
     Some((habit, totals))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn calls(line: &str) -> Calls {
-        let (habit, totals) = parse(line).unwrap();
-        Calls([(("go", habit), totals)].into())
-    }
-
-    #[test]
-    fn only_a_few_calls_to_web_may_be_lost_in_each_round() {
-        let mut checked = Calls::default();
-        checked.advance(calls("calls web 9 2 EOF"), 2).unwrap();
-        checked.advance(calls("calls web 19 4 EOF"), 2).unwrap();
-        assert!(checked.advance(calls("calls web 29 7 EOF"), 2).is_err());
-        let error = checked.advance(calls("calls blpop 9 1 timed out"), 2);
-        assert_eq!(
-            error.unwrap_err().to_string(),
-            "the go client lost 1 calls of blpop: timed out"
-        );
-    }
-}

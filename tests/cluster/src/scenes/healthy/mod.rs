@@ -31,25 +31,14 @@ pub const NAME: &str = "real_programs_raise_no_alarm";
 /// The pause between two questions to all nodes.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// This must be the first scene, because the verdicts would still show the failures of an earlier one.
+/// The cluster has priority on the CPUs, because tracer correctly reports a server that waits for a CPU as slow.
 pub fn real_programs_raise_no_alarm(scene: &Scene) -> Result<()> {
-    run(scene, Duration::from_mins(1))
+    let play = || run(scene, Duration::from_mins(1));
+    scene.cluster.with_priority(play)
 }
 
-/// Fails if there are [`false_alarms`].
+/// Keeps the clients running for this time, and for at least one round of changes. Fails if tracer reports anything.
 pub fn run(scene: &Scene, time: Duration) -> Result<()> {
-    let seen = false_alarms(scene, time)?;
-    ensure!(
-        seen.is_empty(),
-        "the programs worked, but tracer raised {} false alarms:\n  {}",
-        seen.len(),
-        seen.join("\n  ")
-    );
-    Ok(())
-}
-
-/// Keeps the clients running for this time, and for at least one round of changes. Returns what tracer has reported.
-pub fn false_alarms(scene: &Scene, time: Duration) -> Result<Vec<String>> {
     if scene.cluster.layout.primary() != Family::V4 {
         bail!(Skipped("one of its servers listens on IPv4 only"));
     }
@@ -73,7 +62,9 @@ pub fn false_alarms(scene: &Scene, time: Duration) -> Result<Vec<String>> {
     // If the programs did not work, an alarm may be right.
     worked?;
     asked.map_err(|_| anyhow!("a thread panicked"))??;
-    Ok(alarms.all())
+    let seen = alarms.all().join("\n  ");
+    ensure!(seen.is_empty(), "tracer raised false alarms:\n  {seen}");
+    Ok(())
 }
 
 fn work(pods: &Pods, alarms: &Alarms, time: Duration) -> Result<()> {
