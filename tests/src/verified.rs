@@ -70,9 +70,9 @@ pub fn write(
 const HEAD: &str = "\
 # Instructions that the verifier walks through, by series of kernels and program; the limit is 1,000,000.
 # Renew it for 6.1 and 6.12 with
-#     UPDATE=1 cargo xtask vm -- verified_instructions
+#     UPDATE=1 cargo xtask vm -- verified_instructions every_hook
 # or for the running kernel with
-#     UPDATE=1 cargo test -p tests --test e2e verified
+#     UPDATE=1 cargo test -p tests --test e2e -- verified every_hook --test-threads=1
 # and look at what grew.
 ";
 

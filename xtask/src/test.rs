@@ -80,7 +80,7 @@ pub fn run(options: &Options) -> Result<()> {
     let machines = thread::scope(|scope| {
         let built = scope.spawn(|| stage("build", || build_all(options)));
         let machines = stage("setup", || {
-            install(options, unfit.is_none())?;
+            install(unfit.is_none())?;
             let is_needed = !in_machines.is_empty();
             (is_needed.then(|| vm::Kernels::ensure(Arch::HOST, &[]))).transpose()
         });
@@ -123,11 +123,11 @@ fn build_all(options: &Options) -> Result<()> {
 }
 
 /// Downloads everything now. Later, an agent under test would count the downloads' lookups and connections.
-fn install(options: &Options, is_kernel_fit: bool) -> Result<()> {
+fn install(is_kernel_fit: bool) -> Result<()> {
     nextest::ensure()?;
     sh::quietly(sh::cargo().args(["fetch", "--target", "host-tuple"]))?;
     if !is_kernel_fit {
-        return tools::for_machines();
+        return Ok(());
     }
     tools::for_host()?;
     if let Some(why) = cluster::prepare()? {

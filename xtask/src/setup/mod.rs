@@ -13,7 +13,6 @@ pub mod lints;
 pub mod mcp_sdk;
 mod packaged_std;
 pub mod real_programs;
-pub mod resolvers;
 pub mod root_folder;
 mod rustc;
 pub mod unpacked;

@@ -111,31 +111,13 @@ const UNPACKED: &[Tool] = &[
     },
 ];
 
-/// Of these, what the machines want too.
-const ETCD: &[Tool] = &[
-    Tool {
-        program: "etcd",
-        package: "etcd-server",
-    },
-    Tool {
-        program: "etcdctl",
-        package: "etcd-client",
-    },
-];
-
 /// Installs or fetches what is missing for the tests on this kernel.
 pub fn for_host() -> Result<()> {
     setup::unpacked::ensure(UNPACKED)?;
-    setup::unpacked::ensure(ETCD)?;
     setup::unpacked::busybox()?;
     setup::real_programs::ensure_packages()?;
     let tools = [TOOLS, setup::kubernetes::TOOLS, dist::TOOLS].concat();
     setup::ensure_tools(&tools)?;
     dist::fetch_crates()?;
     setup::kubernetes::Kubernetes::ensure().map(drop)
-}
-
-/// Installs nothing: virtual machines fetch what they need, except for what the tests find in the cache.
-pub fn for_machines() -> Result<()> {
-    setup::unpacked::ensure(ETCD)
 }

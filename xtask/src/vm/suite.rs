@@ -9,7 +9,7 @@ use crate::e2e::{self, Suite};
 /// without hardware virtualisation needs some ten seconds for an agent's start alone, so one agent has all hooks.
 /// That agent also checks the verifier's steps in the normal mode, which saves loading the programs once more.
 const CORE: &[&str] = &[
-    "every_hook::all_hooks_attribute_failures_to_the_right_pod",
+    "every_hook::alone::all_hooks_attribute_failures_to_the_right_pod",
     DATA_PATHS,
     TRACES,
     CARDS,
@@ -21,7 +21,7 @@ const CORE: &[&str] = &[
 const DATA_PATHS: &str = "why_data_paths::drops_of_netkit_open_vswitch_and_ipvs_are_explained";
 const CARDS: &str =
     "why_traced_devices::a_real_card_a_second_card_and_a_tunnel_in_udp_are_not_blamed";
-const BUDGET: &str = "programs::calls_that_succeed_stay_within_their_budget_of_helpers";
+const BUDGET: &str = "programs::alone::calls_that_succeed_stay_within_their_budget_of_helpers";
 const TRACES: &str = "trace_sightings";
 
 /// The verifier's steps in the modes for older kernels. A new kernel needs far fewer steps, so it hides regressions.
@@ -39,7 +39,6 @@ const PRODUCT: &[&str] = &[
     "dns",
     "dns_causes",
     "doctor",
-    "doctor_cgroups",
     "drops",
     "drops_receive",
     "every_hook",
@@ -48,9 +47,7 @@ const PRODUCT: &[&str] = &[
     "mechanisms",
     "mechanisms_old",
     "neigh",
-    "refused",
     "restart",
-    "restart_builds",
     "restart_figures",
     STEPS_OLDEST,
     STEPS_BETWEEN,
@@ -107,25 +104,21 @@ impl Tests<'_> {
 }
 
 /// What needs programs or services that have nothing to do with the kernel, and so runs on the host
-/// only, unless its file is named: Prometheus, containerd, real servers, the chart, the image.
+/// only, unless its file is named: Prometheus, containerd, real servers, the chart.
 const HOST_ONLY: &[&str] = &[
-    "dashboard",
+    "alerts",
     "endings",
-    "image",
     "manifests",
     "node_problem_detector",
     "outcomes",
     "outcomes_hangs",
-    "outcomes_healthy",
     "pods_runtime",
     "prometheus",
     "release",
     "rules",
     "scraping",
-    "why_errors",
     "secrets",
     "top_prometheus",
-    "top_prometheus_access",
     "why_protocols",
 ];
 
@@ -203,7 +196,7 @@ mod tests {
             let path = folder.join(format!("{file}.rs"));
             let source =
                 fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-            if let Some(test) = test {
+            if let Some(test) = test.map(|test| test.trim_start_matches("alone::")) {
                 assert!(source.contains(&format!("fn {test}(")), "{entry}");
             }
         }
