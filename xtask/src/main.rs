@@ -18,7 +18,7 @@ mod verdicts;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use xtask::{arch, build, disk, dist, ebpf, manifests, setup, sh, tests_lock, vm};
+use xtask::{arch, build, disk, dist, ebpf, manifests, setup, sh, vm};
 
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask", about = "tracer's developer commands")]

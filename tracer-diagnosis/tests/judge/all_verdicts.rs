@@ -99,8 +99,17 @@ fn summary(finding: &Finding) -> String {
     format!("{} ({})", finding.cause, parts.join(", "))
 }
 
-/// Each line has the recording's name, so that a diff shows it. The pods without a finding are only counted.
+/// One test, because each would have to judge all recordings again.
 #[test]
+fn all_verdicts_are_right() {
+    every_cause_has_a_recording();
+    every_row_balances_and_every_failure_has_a_finding_or_an_excuse();
+    nine_in_ten_findings_and_fine_answers_are_short();
+    no_check_asks_a_node_that_has_answered();
+    health_and_causes_are_as_reviewed();
+}
+
+/// Each line has the recording's name, so that a diff shows it. The pods without a finding are only counted.
 fn health_and_causes_are_as_reviewed() {
     let mut text = String::new();
     for (recording, asked) in &*ALL {
@@ -130,7 +139,6 @@ fn health_and_causes_are_as_reviewed() {
     });
 }
 
-#[test]
 fn every_cause_has_a_recording() {
     let verdicts = ALL.iter().flat_map(|(_, asked)| asked);
     let findings = verdicts.flat_map(|(_, verdict)| &verdict.findings);
@@ -151,7 +159,6 @@ fn verdicts() -> impl Iterator<Item = (String, &'static Verdict)> {
     })
 }
 
-#[test]
 fn every_row_balances_and_every_failure_has_a_finding_or_an_excuse() {
     let mut flaws = Vec::new();
     for (name, verdict) in verdicts() {
@@ -168,7 +175,6 @@ fn every_row_balances_and_every_failure_has_a_finding_or_an_excuse() {
 }
 
 /// Only the recordings' own questions count. The others add many short answers about idle pods.
-#[test]
 fn nine_in_ten_findings_and_fine_answers_are_short() {
     let (mut findings, mut doubts, mut fine) = (Vec::new(), Vec::new(), Vec::new());
     for (_, verdict) in ALL.iter().map(|(_, asked)| &asked[0]) {
@@ -195,7 +201,6 @@ fn nine_in_ten_findings_and_fine_answers_are_short() {
     }
 }
 
-#[test]
 fn no_check_asks_a_node_that_has_answered() {
     let (_, asked) = ALL
         .iter()

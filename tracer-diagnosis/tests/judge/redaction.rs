@@ -10,7 +10,7 @@ use serde_json::json;
 use tracer_diagnosis::{Verdict, evidence::Failure, recordings, verdict::finding::Finding};
 use tracer_model::recording::{Raw, Recording, redact};
 
-use super::recorded::{RECORDED, verdicts};
+use super::recorded::verdicts;
 
 /// The first recording in a file, with at most `last` events.
 fn raw(file: &str, last: usize) -> Raw {
@@ -75,8 +75,7 @@ fn verdicts_keep_their_findings() {
         findings(&verdicts(&recording.snapshot, &failures))
     };
     for (sample, mut raw) in samples() {
-        let judged = RECORDED.iter().find(|of| of.name == sample);
-        let before = judged.map_or_else(|| read(&raw), |of| findings(&of.verdicts));
+        let before = read(&raw);
         redact::all(&mut raw).unwrap();
         assert_eq!(read(&raw), before, "{sample}");
     }

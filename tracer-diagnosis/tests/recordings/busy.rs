@@ -7,10 +7,7 @@ use tracer_diagnosis::{Answers, render::text::text, words::rfc3339};
 use tracer_model::observation::Observation;
 use tracer_model::time::Time;
 
-use crate::{
-    calls::case,
-    cases::{check_verdicts, findings, verdict},
-};
+use crate::cases::{case, check_verdicts, findings, verdict};
 
 /// The namespace of the faults that are added to other recordings.
 const DONOR: &str = "busy0";
@@ -108,7 +105,7 @@ fn is_independent(finding: &Value, answers: &Answers) -> bool {
 
 #[test]
 fn the_faults_of_another_recording_change_no_cause_pod_start_or_count() {
-    let donor = &case("busy-namespace").observations[0].observation;
+    let donor = case("busy-namespace").observations[0].observation;
     check_verdicts(|answers, alone| {
         let own = findings(alone)
             .iter()

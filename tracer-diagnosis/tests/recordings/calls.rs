@@ -8,7 +8,7 @@ use tracer_diagnosis::{
 };
 use tracer_model::{question::Subject, recording::Recording, text::with_width};
 
-use crate::cases::{CASES, about, check_all, of_node};
+use crate::cases::{about, case, check_all, of_node};
 
 /// The length of the longest line that could have been broken.
 fn widest(text: &str) -> usize {
@@ -51,15 +51,6 @@ fn every_view_fits_its_schema_and_the_terminal() {
             .chain(unbalanced)
             .collect()
     });
-}
-
-pub fn case(name: &str) -> &'static Answers {
-    let file = format!("{name}.recording.gz");
-    &CASES
-        .iter()
-        .find(|(known, _)| *known == file)
-        .unwrap_or_else(|| panic!("no {file}"))
-        .1
 }
 
 fn select(answers: &Answers, to: &str) -> View {

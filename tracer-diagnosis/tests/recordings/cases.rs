@@ -1,6 +1,6 @@
 //! All recordings, each as a question with the whole evidence of its nodes.
 
-use std::{fs::File, path::Path, sync::LazyLock};
+use std::{fs::File, path::Path};
 
 use serde_json::{Value, json};
 use tracer_diagnosis::{
@@ -14,21 +14,30 @@ use tracer_model::{
     recording::Recording,
 };
 
-/// Each with the name of its file. One node is asked about itself, and a cluster what it was recorded for.
-pub static CASES: LazyLock<Vec<(String, Answers)>> = LazyLock::new(|| {
+/// The recordings whose file has a wanted name, each with that name. One node is asked about itself, and a cluster what it was
+/// recorded for. Each test is a process of its own, so it reads only what it needs.
+pub fn cases(is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = (String, Answers)> {
     let all = recordings::all();
     assert!(all.len() > 200, "{all:?}");
-    all.iter().map(|(_, path)| load(path)).collect()
-});
+    all.into_iter().filter_map(move |(_, path)| {
+        let name = path.file_name()?.to_str()?;
+        is_wanted(name).then(|| (name.to_owned(), load(name, &path)))
+    })
+}
 
-fn load(path: &Path) -> (String, Answers) {
-    let name = path.file_name().unwrap().to_string_lossy().into_owned();
-    let answers = match saved::read([(name.clone(), File::open(path))].into_iter(), None).unwrap() {
+/// The recording with this name, in any folder.
+pub fn case(name: &str) -> &'static Answers {
+    let mut found = cases(|file| file.split(".recording").next() == Some(name));
+    let (_, answers) = found.next().unwrap_or_else(|| panic!("no {name}"));
+    Box::leak(Box::new(answers))
+}
+
+fn load(name: &str, path: &Path) -> Answers {
+    match saved::read([(name.to_owned(), File::open(path))].into_iter(), None).unwrap() {
         Evidence::Node(recording) => of_node(*recording),
         Evidence::Nodes(answers) => answers,
         Evidence::Past(_) => panic!("{name} is a timeline"),
-    };
-    (name, answers)
+    }
 }
 
 /// The question about a node, with its own answer.
@@ -90,21 +99,9 @@ pub fn difference(one: &Value, other: &Value) -> Option<String> {
 
 /// Runs a check on every case, and fails with all that it has found.
 pub fn check_all(check: impl Fn(&Answers) -> Vec<String>) {
-    assert_no_flaws(CASES.iter().map(|(_, answers)| check(answers)));
-}
-
-/// The same with each case's verdict, which is computed once for all tests.
-pub fn check_verdicts(check: impl Fn(&Answers, &Value) -> Vec<String>) {
-    static VERDICTS: LazyLock<Vec<Value>> =
-        LazyLock::new(|| CASES.iter().map(|(_, of)| verdict(of)).collect());
-    let cases = CASES.iter().zip(&*VERDICTS);
-    assert_no_flaws(cases.map(|((_, answers), verdict)| check(answers, verdict)));
-}
-
-fn assert_no_flaws(of_each_case: impl Iterator<Item = Vec<String>>) {
     let mut flaws = Vec::new();
-    for ((name, _), found) in CASES.iter().zip(of_each_case) {
-        flaws.extend(found.iter().map(|flaw| format!("{name}: {flaw}")));
+    for (name, answers) in cases(|_| true) {
+        flaws.extend(check(&answers).iter().map(|flaw| format!("{name}: {flaw}")));
     }
     assert!(
         flaws.is_empty(),
@@ -112,4 +109,9 @@ fn assert_no_flaws(of_each_case: impl Iterator<Item = Vec<String>>) {
         flaws.len(),
         flaws.join("\n")
     );
+}
+
+/// The same with each case's verdict.
+pub fn check_verdicts(check: impl Fn(&Answers, &Value) -> Vec<String>) {
+    check_all(|answers| check(answers, &verdict(answers)));
 }

@@ -7,7 +7,7 @@ use tracer_model::{
     facts::DaemonState,
 };
 
-use crate::{busy::words, calls::case};
+use crate::{busy::words, cases::case};
 
 #[track_caller]
 fn expect(answers: &Answers, has: &[&str], lacks: &[&str]) {

@@ -10,7 +10,7 @@ use tracer_diagnosis::{
     verdict::finding::Weight,
 };
 
-use crate::calls::case;
+use crate::cases::case;
 use crate::cases::check_all;
 
 fn complaint(error: Option<&str>, to: Option<&str>) -> Complaint {

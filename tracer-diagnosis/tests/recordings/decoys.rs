@@ -8,14 +8,14 @@ use std::{
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tracer_diagnosis::{Answers, evidence::Failure};
+use tracer_diagnosis::{Answers, evidence::Failure, recordings};
 use tracer_model::{
     event::Peer,
     observation::Observation,
     snapshot::{Episode, Figures, Pod},
 };
 
-use crate::cases::{CASES, check_verdicts, findings, verdict};
+use crate::cases::{check_verdicts, findings, verdict};
 
 /// Addresses that no recording has: of the unrelated pod, and of what it calls.
 const POD: &str = "198.18.0.7";
@@ -180,7 +180,7 @@ fn no_decoy_displaces_an_observed_cause() {
             .collect()
     });
     assert!(
-        2 * tried.get() > CASES.len(),
+        2 * tried.get() > recordings::all().len(),
         "only {} recordings have an observed cause",
         tried.get()
     );

@@ -7,7 +7,7 @@ use tracer_model::{
     question::Subject,
 };
 
-use crate::cases::{CASES, about, check_all};
+use crate::cases::{about, cases, check_all};
 
 fn calls(answers: &Answers, to: Option<&str>) -> Vec<Call> {
     let to = to.map(|to| to.parse().unwrap());
@@ -68,14 +68,12 @@ fn every_list_is_sorted_fits_100_columns_and_accounts_for_its_events() {
 
 #[test]
 fn a_connect_has_its_ports_its_process_and_the_rule_that_dropped_it() {
-    let (answers, call) = (CASES.iter().filter(|(name, _)| name.contains("firewall")))
+    let (answers, call) = cases(|name| name.contains("firewall"))
         .find_map(|(_, answers)| {
             let has_rule = |of: &Call| of.dropped.as_ref().is_some_and(|of| !of.rules.is_empty());
-            let mut all = calls(answers, None).into_iter();
-            Some((
-                answers,
-                all.find(|of| of.result == "timeout" && of.lookup.is_none() && has_rule(of))?,
-            ))
+            let mut all = calls(&answers, None).into_iter();
+            let call = all.find(|of| of.result == "timeout" && of.lookup.is_none() && has_rule(of));
+            Some((answers, call?))
         })
         .unwrap();
     assert!(
@@ -85,11 +83,11 @@ fn a_connect_has_its_ports_its_process_and_the_rule_that_dropped_it() {
     let (to, port) = (call.to.socket().unwrap(), call.to.port.unwrap());
     for selected in [to.to_string(), to.ip().to_string(), format!(":{port}")] {
         assert!(
-            calls(answers, Some(&selected)).contains(&call),
+            calls(&answers, Some(&selected)).contains(&call),
             "{selected}"
         );
     }
     for other in [":1", "192.0.2.255", "svc/none", "none.example"] {
-        assert_eq!(calls(answers, Some(other)), [], "{other}");
+        assert_eq!(calls(&answers, Some(other)), [], "{other}");
     }
 }

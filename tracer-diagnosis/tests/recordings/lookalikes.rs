@@ -9,7 +9,7 @@ use tracer_model::{
 };
 
 use crate::{
-    cases::{self, CASES, findings},
+    cases::{self, case, findings},
     hosts::{HANGS, failed, read, replay, replay_over, verdict},
 };
 
@@ -199,9 +199,7 @@ fn the_close_of_a_server_that_ends_is_no_idle_timeout() {
 /// A refused call through a Service does not show its pod. Here, the two nodes have also kept no call in common.
 #[test]
 fn only_a_pod_and_port_of_the_service_explain_its_refusals() {
-    let (_, whole) = (CASES.iter())
-        .find(|(name, _)| name.starts_with("lasting-target_port"))
-        .unwrap();
+    let whole = case("lasting-target_port");
     for [has_pod, has_port] in [[true, true], [true, false], [false, true]] {
         let mut answers = whole.clone();
         let nodes = answers.observations.iter_mut();
@@ -268,7 +266,7 @@ fn a_backend_without_a_link_is_neither_a_wrong_route_nor_a_wrong_mtu() {
 
 #[test]
 fn closed_requests_are_not_excused_as_an_exit_if_no_process_exits() {
-    let mut answers = crate::calls::case("jobs-close-before-exit").clone();
+    let mut answers = case("jobs-close-before-exit").clone();
     let exits = |answers: &tracer_diagnosis::Answers| {
         let findings = answers.verdict().unwrap().findings;
         findings
@@ -315,7 +313,7 @@ fn a_wrong_dns_address_among_those_of_services_is_no_deleted_service() {
 #[test]
 fn an_empty_service_explains_refusals_only_until_the_node_learns_of_an_endpoint() {
     let cause = |seconds| {
-        let mut answers = crate::calls::case("wrong-port-after-empty-service").clone();
+        let mut answers = case("wrong-port-after-empty-service").clone();
         let events = (answers.observations.iter_mut()).flat_map(|of| &mut of.observation.events);
         let calls: Vec<_> = events
             .filter_map(|of| Some((*of.time.time(), Arc::make_mut(of.peer.as_mut()?))))

@@ -6,7 +6,7 @@ use tracer_diagnosis::{
     complaint::{Complaint, log::Log},
 };
 
-use crate::calls::case;
+use crate::cases::case;
 use crate::complaints::words;
 
 #[test]

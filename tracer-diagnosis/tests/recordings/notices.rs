@@ -12,7 +12,7 @@ use tracer_diagnosis::{
 };
 use tracer_model::{event::Event, snapshot::Snapshot};
 
-use crate::cases::CASES;
+use crate::cases::cases;
 
 fn notices(snapshot: &Snapshot, failures: &[Failure]) -> Vec<PodNotice> {
     let evidence = &Evidence::of(snapshot, failures);
@@ -119,7 +119,7 @@ fn leaks(of: &PodNotice, snapshot: &Snapshot, failures: &[Failure]) -> Vec<Strin
 #[test]
 fn notices_have_nothing_of_other_namespaces() {
     let (mut found, mut causes) = (Vec::new(), BTreeSet::new());
-    for (name, answers) in &*CASES {
+    for (name, answers) in cases(|_| true) {
         for node in answers.observations.iter().map(|of| &of.observation) {
             let pods = node.snapshot.pods.iter().map(|of| &*of.namespace);
             let namespaces = pods

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tracer_diagnosis::{Answer, Answers};
 use tracer_model::{event::Field, question::Subject};
 
-use crate::cases::{CASES, about, check_all, difference, verdict};
+use crate::cases::{about, cases, check_all, difference, verdict};
 
 fn shuffle<T: Clone>(runner: &mut TestRunner, all: &mut Vec<T>) {
     let places = Just((0..all.len()).collect::<Vec<_>>())
@@ -86,13 +86,12 @@ fn the_order_of_nodes_pods_and_equal_events_changes_no_verdict() {
 /// The nodes have pods and addresses in common, and some have the same fault, so many things are tied.
 #[test]
 fn the_order_of_many_nodes_changes_no_verdict() {
-    let nodes = CASES
-        .iter()
+    let nodes = cases(|_| true)
         .step_by(7)
-        .flat_map(|(_, answers)| &answers.observations);
+        .flat_map(|(_, answers)| answers.observations);
     let nodes = nodes
         .filter(|of| of.observation.events.len() < 100)
-        .flat_map(|of| [of.clone(), of.clone()]);
+        .flat_map(|of| [of.clone(), of]);
     let mut answers = about(
         &Answers {
             were_asked_at_once: true,

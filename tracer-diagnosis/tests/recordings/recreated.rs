@@ -9,14 +9,11 @@ use tracer_model::change::{Action, Change, Object};
 use tracer_model::directory::{Directory, PodState};
 use tracer_model::question::{Scope, Subject};
 
-use crate::cases::CASES;
+use crate::cases::case;
 
 /// True if the start of the finding with this cause moves to a creation 20 s before its last failure.
 fn moves(cause: &str, create: impl Fn(&mut Directory, Time)) -> bool {
-    let (_, answers) = CASES
-        .iter()
-        .find(|(name, _)| name.starts_with("ten-faults"))
-        .unwrap();
+    let answers = case("ten-faults");
     let times = |answers: &Answers| -> (SystemTime, SystemTime) {
         let findings = answers.verdict().unwrap().findings;
         let causes: Vec<_> = findings.iter().map(|of| of.cause).collect();
@@ -110,11 +107,7 @@ fn start_of_loss(answers: &Answers) -> (SystemTime, SystemTime) {
 /// The same link had failed the calls of other pods minutes before, so the history has an older start.
 #[test]
 fn a_fault_is_no_older_than_its_pods_unless_they_replace_others() {
-    let mut cases = CASES.iter();
-    let (_, answers) = cases
-        .find(|(name, _)| name.starts_with("pair-loses-few-lookups"))
-        .unwrap();
-    let mut answers = answers.clone();
+    let mut answers = case("pair-loses-few-lookups").clone();
     answers.scope = Scope::from_iter([Subject::All]);
     let (since, created) = start_of_loss(&answers);
     assert!(since >= created, "{since:?} {created:?}");
@@ -135,10 +128,7 @@ fn a_fault_is_no_older_than_its_pods_unless_they_replace_others() {
 /// The client's node has no name for the server's address, so the name comes from the route.
 #[test]
 fn a_pod_that_got_the_address_after_the_failures_is_not_the_server() {
-    let (_, answers) = CASES
-        .iter()
-        .find(|(name, _)| name.starts_with("silent-server-without-api-server"))
-        .unwrap();
+    let answers = case("silent-server-without-api-server");
     let first = |answers: &Answers| answers.verdict().unwrap().findings.remove(0);
     let finding = first(answers);
     assert!(finding.headline.contains("shop/server-18"));

@@ -10,12 +10,7 @@ use tracer_model::{
     question::{Scope, Subject},
 };
 
-use crate::cases::{CASES, about, check_all, check_verdicts, difference, findings, verdict};
-
-fn case(name: &str) -> &'static Answers {
-    let name = format!("{name}.recording.gz");
-    &CASES.iter().find(|of| of.0 == name).unwrap().1
-}
+use crate::cases::{about, case, check_all, check_verdicts, difference, findings, verdict};
 
 /// All that a file would have of the nodes.
 fn evidence(answers: &Answers) -> String {

@@ -6,7 +6,7 @@ use tracer_diagnosis::{Answers, Verdict, verdict::finding::Total, words::name};
 use tracer_model::question::{Scope, Subject};
 use tracer_model::snapshot::Episode;
 
-use crate::cases::{CASES, check_all};
+use crate::cases::{case, check_all};
 
 /// By pod, kind and cause.
 type Counts = BTreeMap<(String, String, &'static str), u64>;
@@ -160,10 +160,7 @@ fn all_questions_count_each_failure_once() {
 /// The server's node has a blocked client too, and drops the SYNs of three others.
 #[test]
 fn a_call_does_not_count_again_as_its_dropped_packet() {
-    let (_, answers) = CASES
-        .iter()
-        .find(|(name, _)| name.starts_with("ten-faults"))
-        .unwrap();
+    let answers = case("ten-faults");
     let verdict = answers.verdict().unwrap();
     let totals = verdict.findings[0].totals.iter();
     let totals: Vec<_> = totals.map(|of| (&*of.kind, of.failed)).collect();

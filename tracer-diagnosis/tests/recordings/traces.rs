@@ -8,12 +8,14 @@ use tracer_diagnosis::{
 };
 use tracer_model::trace::{ROUND, Trace, Way};
 
-use crate::cases::{CASES, verdict};
+use crate::cases::{case, cases, verdict};
 
 /// Each with its name, its true hop and its direction.
 fn cells() -> impl Iterator<Item = (&'static str, &'static Answers, Hop, &'static str)> {
-    let all = CASES.iter().filter(|(name, _)| name.starts_with("traced-"));
-    assert!(all.clone().count() >= 10);
+    let all = Vec::from_iter(cases(|name| name.starts_with("traced-")))
+        .leak()
+        .iter();
+    assert!(all.len() >= 10);
     all.map(|(name, answers)| {
         let words: Vec<&str> = name.split('-').collect();
         (
@@ -199,10 +201,7 @@ fn a_finding_names_the_node_that_is_too_old_to_trace() {
 #[test]
 fn only_lost_calls_without_an_observed_cause_need_a_trace() {
     let needs_trace = |name: &str| {
-        let (_, answers) = CASES
-            .iter()
-            .find(|(file, _)| file.split('.').next() == Some(name))
-            .unwrap();
+        let answers = case(name);
         !lost_calls(answers, false).is_empty()
     };
     assert!(
