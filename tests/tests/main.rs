@@ -1,5 +1,5 @@
 //! The end-to-end tests. They are one binary, because each binary would link the whole lab again. `cargo xtask test NAME`
-//! runs the tests of the file NAME, and those with NAME in their own name.
+//! runs those with NAME in their own name or their file's.
 mod agent;
 mod alerts;
 mod calls;

@@ -13,7 +13,7 @@ fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("recordings/node")
 }
 
-/// The folder with the recordings of the test cluster. Those of `cargo xtask score` are in `score` below it.
+/// The folder with the recordings of the test cluster. Those of known faults are in `score` below it.
 pub fn cluster_folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("recordings/cluster")
 }

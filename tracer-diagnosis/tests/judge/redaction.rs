@@ -31,7 +31,7 @@ fn raw(file: &str, last: usize) -> Raw {
     }
 }
 
-/// The file of format 1, the recordings of single nodes, and the first node of each fault of `cargo xtask score`.
+/// The file of format 1, the recordings of single nodes, and the first node of each recording in `cluster/score`.
 fn samples() -> Vec<(String, Raw)> {
     let format_1 = include_str!("../../../tracer-model/src/recording/format-1.recording");
     let mut samples = vec![("format 1".to_owned(), raw(format_1, usize::MAX))];

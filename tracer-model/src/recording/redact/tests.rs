@@ -41,7 +41,7 @@ fn samples() -> Vec<(String, Raw)> {
     samples
 }
 
-/// The first node of each fault of `cargo xtask score`, with its last events. Only these have the fields of a real cluster.
+/// The first node of each recording in `cluster/score`, with its last events. Only these have the fields of a real cluster.
 fn samples_of_clusters() -> impl Iterator<Item = (String, Raw)> {
     let folder =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../tracer-diagnosis/recordings/cluster/score");
