@@ -21,7 +21,7 @@ use crate::wait::{ensure, eventually};
 
 /// An agent that needs longer to start or to stop hangs. Both compute for seconds, and get a third of a CPU or less while
 /// tests run side by side: the verifier needs up to 7 s in the modes for older kernels, and a stop judges all recent
-/// events once more. `agent::signals_stop_the_agent_without_leftovers` checks that an idle agent stops at once.
+/// events once more.
 const HANGS: Duration = Duration::from_mins(1);
 
 /// A running agent; killed on drop.

@@ -136,11 +136,6 @@ pub struct Container {
 }
 
 impl Container {
-    /// Of the pod with this uid.
-    pub fn start(netns: &Netns, uid: &str) -> Self {
-        Self::start_in(&mount(), netns, uid)
-    }
-
     /// The same, with its cgroup in the hierarchy that is mounted there.
     pub fn start_in(mount: &Path, netns: &Netns, uid: &str) -> Self {
         let cgroup = Cgroup::make_in(mount, &format!("kubepods/pod{uid}/main"));

@@ -4,7 +4,6 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::UdpSocket;
-use std::os::unix::fs::MetadataExt as _;
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::SystemTime;
 
@@ -21,8 +20,6 @@ use crate::{Agent, Lab};
 
 /// The node's addresses. Its DNS server never answers, it refuses connections, and its firewall drops other datagrams.
 pub const GATEWAYS: [&str; 3] = ["10.8.0.1", "10.8.0.2", "10.8.0.3"];
-/// The node forwards packets for this address to a host that does not answer ARP, and keeps them for ten minutes.
-pub const ABSENT: &str = "10.9.0.9";
 /// A pod calls this port plus its number, so that each failure shows who made it.
 pub const PORTS: usize = 20_000;
 
@@ -50,10 +47,6 @@ pub struct Truth {
     pub name: String,
     /// Of its object.
     created: String,
-    /// Of its network namespace.
-    pub inode: u64,
-    /// It has made so many failing calls of each kind.
-    pub calls: u64,
     /// The neighbour entries that it has needed.
     pub neighbours: u64,
 }
@@ -156,8 +149,6 @@ impl Node {
             _cgroup: cgroup,
         };
         pod.run("echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6");
-        let namespace = fs::metadata(format!("/proc/{pid}/ns/net"));
-        pod.truth.inode = namespace.expect("the shell runs").ino();
         let address = pod.address();
         self.lab.hub.ip_batch(&format!(
             "link add slot{slot} index {} type veth peer name eth0 netns {pid}\n\
@@ -220,7 +211,6 @@ impl Pod {
                 if true 2>/dev/null >/dev/tcp/{to}/{port}; then exit; fi"
             ));
         }
-        self.truth.calls += calls as u64;
         self.truth.neighbours = self.truth.neighbours.max(calls.min(GATEWAYS.len()) as u64);
     }
 }

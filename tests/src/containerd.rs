@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::cri::{Client, ContainerSpec, SandboxConfig};
+use crate::cri::{Client, SandboxConfig};
 use crate::netns::Netns;
 use crate::process::{Collected, Reaped, check, collect};
 use crate::unpacked;
@@ -35,16 +35,10 @@ pub struct CriPod {
     pub namespace: String,
     /// Its name.
     pub name: String,
-    /// Its uid.
-    pub uid: String,
     /// The runtime's name for it.
     pub sandbox: String,
     /// `None` in the node's network.
     pub address: Option<IpAddr>,
-    /// When it was asked for.
-    pub asked: Instant,
-    /// The file that holds its network namespace; `None` in the node's.
-    pub netns: Option<PathBuf>,
     container: String,
 }
 
@@ -228,16 +222,6 @@ impl Containerd {
 
     /// A pod whose container runs this.
     pub fn run(&mut self, name: &str, host_network: bool, command: &[&str]) -> CriPod {
-        let spec = ContainerSpec {
-            command: command.iter().map(|word| (*word).to_owned()).collect(),
-            host_network,
-            ..ContainerSpec::default()
-        };
-        self.run_image(name, IMAGE, &spec)
-    }
-
-    /// A pod of another image.
-    pub fn run_image(&mut self, name: &str, image: &str, spec: &ContainerSpec) -> CriPod {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let uid = format!(
             "0a1b2c3d-0000-4000-8000-{:06}{number:06}",
@@ -246,31 +230,24 @@ impl Containerd {
         let parent = format!("{}/kubepods/besteffort/pod{uid}", self.cgroup());
         let logs = self.path(&format!("logs/{uid}"));
         fs::create_dir_all(&logs).expect("folders can be made");
-        let config = SandboxConfig::new(["shop", name, &uid], parent, spec, &logs);
-        let asked = Instant::now();
+        let config = SandboxConfig::new(["shop", name, &uid], parent, host_network, &logs);
         let sandbox = self.client().run_sandbox(config.clone());
         let sandbox = self.expect(sandbox);
         self.sandboxes.insert(sandbox.clone(), None);
         let network = self.client().network(&sandbox);
         let (address, netns) = self.expect(network);
-        self.sandboxes.insert(sandbox.clone(), netns.clone());
-        let container = self.client().run_container(&sandbox, &config, image, spec);
+        self.sandboxes.insert(sandbox.clone(), netns);
+        let container = self
+            .client()
+            .run_container(&sandbox, &config, IMAGE, command);
         let container = self.expect(container);
         CriPod {
             namespace: "shop".to_owned(),
             name: name.to_owned(),
-            uid,
             sandbox,
             address: address.parse().ok(),
-            asked,
-            netns,
             container,
         }
-    }
-
-    /// What a pod's container has written.
-    pub fn log(&self, pod: &CriPod) -> String {
-        fs::read_to_string(self.path(&format!("logs/{}/main.log", pod.uid))).unwrap_or_default()
     }
 
     /// Gives containerd an image.

@@ -7,11 +7,11 @@ mod messages;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use self::messages::{Capabilities, ContainerSecurity, Mount, Profile, SandboxConfig, User};
+pub use self::messages::SandboxConfig;
 use self::messages::{
-    ContainerConfig, ContainerLinux, ContainerMetadata, CreateContainer, ExecSync, Executed, Id,
-    Image, Metadata, Namespaces, Nothing, RunPodSandbox, SandboxLinux, SandboxSecurity,
-    StatusAnswer, StatusRequest, Variable,
+    ContainerConfig, ContainerLinux, ContainerMetadata, ContainerSecurity, CreateContainer,
+    ExecSync, Executed, Id, Image, Metadata, Namespaces, Nothing, RunPodSandbox, SandboxLinux,
+    SandboxSecurity, StatusAnswer, StatusRequest,
 };
 use prost::Message;
 use serde_json::Value;
@@ -27,39 +27,18 @@ const NODE: i32 = 2;
 /// `CONTAINER` of `NamespaceMode`.
 const CONTAINER: i32 = 1;
 
-/// What a container is made of; by default what the image says, with no more and no less than a
-/// runtime gives.
-#[derive(Clone, Debug, Default)]
-pub struct ContainerSpec {
-    /// Instead of the image's.
-    pub command: Vec<String>,
-    /// After the command.
-    pub arguments: Vec<String>,
-    /// Of the environment.
-    pub variables: Vec<(String, String)>,
-    /// Folders of the node.
-    pub mounts: Vec<Mount>,
-    /// What it may do.
-    pub security: ContainerSecurity,
-    /// True if it has the node's network.
-    pub host_network: bool,
-    /// True if it has the node's process ids.
-    pub host_pid: bool,
-}
-
 impl SandboxConfig {
     /// A pod `namespace/name`, its cgroups below `cgroup_parent`, with a network of its own or the
     /// node's.
     pub fn new(
         [namespace, name, uid]: [&str; 3],
         cgroup_parent: String,
-        spec: &ContainerSpec,
+        host_network: bool,
         logs: &Path,
     ) -> Self {
-        let node = |shared| if shared { NODE } else { POD };
         let namespaces = Namespaces {
-            network: node(spec.host_network),
-            pid: if spec.host_pid { NODE } else { CONTAINER },
+            network: if host_network { NODE } else { POD },
+            pid: CONTAINER,
         };
         Self {
             metadata: Some(Metadata {
@@ -67,13 +46,12 @@ impl SandboxConfig {
                 uid: uid.to_owned(),
                 namespace: namespace.to_owned(),
             }),
-            hostname: if spec.host_network { "" } else { name }.to_owned(),
+            hostname: if host_network { "" } else { name }.to_owned(),
             log_directory: logs.display().to_string(),
             linux: Some(SandboxLinux {
                 cgroup_parent,
                 security: Some(SandboxSecurity {
                     namespaces: Some(namespaces),
-                    privileged: spec.security.privileged,
                 }),
             }),
         }
@@ -162,14 +140,12 @@ impl Client {
         sandbox: &str,
         config: &SandboxConfig,
         image: &str,
-        spec: &ContainerSpec,
+        command: &[&str],
     ) -> Result<String, String> {
         let linux = config.linux.clone().unwrap_or_default();
         let security = ContainerSecurity {
             namespaces: linux.security.and_then(|security| security.namespaces),
-            ..spec.security.clone()
         };
-        let variables = spec.variables.iter().cloned();
         let created: Id = self.call(
             "CreateContainer",
             CreateContainer {
@@ -181,12 +157,7 @@ impl Client {
                     image: Some(Image {
                         image: image.to_owned(),
                     }),
-                    command: spec.command.clone(),
-                    arguments: spec.arguments.clone(),
-                    variables: variables
-                        .map(|(key, value)| Variable { key, value })
-                        .collect(),
-                    mounts: spec.mounts.clone(),
+                    command: command.iter().map(|word| (*word).to_owned()).collect(),
                     log_path: "main.log".to_owned(),
                     linux: Some(ContainerLinux {
                         security: Some(security),

@@ -4,17 +4,6 @@ use serde_json::Value;
 
 use crate::kubernetes;
 
-/// A query of a panel, as Grafana sends it.
-#[derive(Debug)]
-pub struct Query {
-    /// The panel's title.
-    pub panel: String,
-    /// The expression, without variables.
-    pub expr: String,
-    /// False if it covers a time range.
-    pub instant: bool,
-}
-
 /// Reads it.
 pub fn read() -> Value {
     let text = kubernetes::read("deploy/helm/tracer/files/dashboard.json");
@@ -48,25 +37,8 @@ pub fn panels(dashboard: &Value, closed: bool) -> Vec<&Value> {
         .collect()
 }
 
-/// Those of all panels, from the top, and those of closed rows last.
-pub fn queries(dashboard: &Value, variables: &[(String, String)]) -> Vec<Query> {
-    let mut queries = Vec::new();
-    for panel in [false, true]
-        .map(|closed| panels(dashboard, closed))
-        .concat()
-    {
-        let title = panel["title"].as_str().expect("a title");
-        let targets = panel["targets"].as_array().expect("targets");
-        assert!(!targets.is_empty(), "{title} asks for nothing");
-        for target in targets {
-            assert_eq!(target["datasource"]["uid"], "${datasource}", "{title}");
-            queries.push(Query {
-                panel: title.to_owned(),
-                expr: substituted(target["expr"].as_str().expect("an expression"), variables),
-                instant: target["instant"] == true,
-            });
-        }
-    }
-    assert!(queries.len() > 30, "{} queries", queries.len());
-    queries
+/// The query of the first panel, without variables.
+pub fn first_query(dashboard: &Value, variables: &[(String, String)]) -> String {
+    let target = &panels(dashboard, false)[0]["targets"][0];
+    substituted(target["expr"].as_str().expect("an expression"), variables)
 }

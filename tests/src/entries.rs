@@ -3,13 +3,12 @@
 
 use std::net::IpAddr;
 use std::ops::Range;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use serde_json::Value;
 
 use crate::neigh::Family;
 use crate::netns::{DEVICE, Netns, Pod};
-use crate::process::check;
 
 /// One entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,11 +24,6 @@ pub struct Entry {
 /// Ground truth: entries of a family in a namespace, in all states.
 pub fn entries(netns: &Netns, family: Family) -> Vec<Entry> {
     show(&["-n", netns.name()], family)
-}
-
-/// The same of the host's own namespace.
-pub fn host_entries(family: Family) -> Vec<Entry> {
-    show(&[], family)
 }
 
 fn show(scope: &[&str], family: Family) -> Vec<Entry> {
@@ -77,31 +71,9 @@ pub fn add(pod: &Pod, family: Family, numbers: Range<u16>, state: &str) {
     pod.netns.ip_batch(&commands.concat());
 }
 
-/// As [`add`], for one; gives whether the kernel made it.
-pub fn try_add(pod: &Pod, family: Family, number: u16, state: &str) -> bool {
-    let arguments = replace(pod, family, number, state);
-    Command::new("ip")
-        .args(["-n", pod.netns.name(), "neigh"])
-        .args(arguments.split_whitespace())
-        .stderr(Stdio::null())
-        .status()
-        .expect("ip runs")
-        .success()
-}
-
 fn replace(pod: &Pod, family: Family, number: u16, state: &str) -> String {
     let address = pod.neighbour(family, number);
     format!("replace {address} lladdr 02:00:00:00:00:99 dev {DEVICE} nud {state}")
-}
-
-/// Lets reachable entries on a device stay so for longer than any test.
-pub fn keep_reachable(netns: &Netns, device: &str) {
-    for family in ["ipv4", "ipv6"] {
-        netns.sysctl(
-            &format!("{family}/neigh/{device}/base_reachable_time_ms"),
-            "1000000",
-        );
-    }
 }
 
 /// A device's own address on the wire.
@@ -131,44 +103,6 @@ pub fn flush(netns: &Netns, family: Family) {
     // `ip` gives up after ten rounds if other threads keep creating entries.
     let has_given_up = output.stdout.starts_with(b"*** Flush not complete");
     assert!(output.status.success() || has_given_up, "{output:?}");
-}
-
-/// Permanent entries on a device of the host's own, which is down and goes with them on drop.
-#[derive(Debug)]
-pub struct HostEntries {
-    device: String,
-}
-
-impl HostEntries {
-    /// Makes `count` of each family. The device's other end is in this namespace.
-    pub fn add(count: u8, peer: &Netns) -> Self {
-        let device = format!("tt{}", std::process::id());
-        let link = format!("link add {device} type veth peer name {device} netns");
-        let words = link.split_whitespace().chain([peer.name()]);
-        check(Command::new("ip").args(words));
-        let made = Self { device };
-        for n in 1..=count {
-            for address in [format!("10.77.0.{n}"), format!("fd00:77::{n}")] {
-                check(
-                    Command::new("ip")
-                        .args(["neigh", "add", &address, "dev", &made.device])
-                        .args(["lladdr", "02:00:00:00:00:99", "nud", "permanent"]),
-                );
-            }
-        }
-        made
-    }
-}
-
-impl Drop for HostEntries {
-    fn drop(&mut self) {
-        let deleted = Command::new("ip")
-            .args(["link", "del", &self.device])
-            .status();
-        if !deleted.is_ok_and(|status| status.success()) {
-            eprintln!("cannot delete the host's device {}", self.device);
-        }
-    }
 }
 
 #[cfg(test)]
@@ -205,7 +139,7 @@ mod tests {
         for family in Family::ALL {
             let before = entries(&pod.netns, family).len();
             add(&pod, family, 1000..1010, "permanent");
-            assert!(try_add(&pod, family, 1010, "stale"));
+            add(&pod, family, 1010..1011, "stale");
             let now = entries(&pod.netns, family);
             assert!(now.len() >= before + 11, "{now:?}");
             flush(&pod.netns, family);

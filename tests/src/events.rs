@@ -45,7 +45,7 @@ impl Event {
 #[derive(Debug)]
 pub struct Events {
     // Killed on drop, which ends the reader too.
-    child: Reaped,
+    _child: Reaped,
     stderr: Collected,
     lines: Receiver<Event>,
     /// All events read so far.
@@ -79,7 +79,7 @@ impl Events {
             }
         });
         Self {
-            child: Reaped(child),
+            _child: Reaped(child),
             stderr,
             lines,
             seen: Vec::new(),
@@ -123,11 +123,6 @@ impl Events {
         while let Ok(event) = self.lines.recv_timeout(left()) {
             self.seen.push(event);
         }
-    }
-
-    /// Stops following, before a flood of events that the test does not read.
-    pub fn stop(&mut self) {
-        self.child.0.kill().expect("tracer events runs");
     }
 
     fn summary(&self) -> String {

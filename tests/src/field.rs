@@ -110,13 +110,6 @@ impl Case<'_> {
         }
     }
 
-    /// Creates one more pod while the agent runs. Each family can have one.
-    pub fn add(&self, name: &str) -> Host {
-        let lab = self.lab.lock().expect("no other replay has failed");
-        let name = format!("{name}-{}", self.family.label());
-        Host::new(&lab, lab.pod(&name, self.pick(100, 101), 1), self.family)
-    }
-
     /// The agent's metrics.
     pub fn metrics(&self) -> crate::metrics::Metrics {
         self.node.run(|| self.agent.metrics())

@@ -1,5 +1,5 @@
 //! A real gossip cluster: serf (the member list of Consul) in network namespaces that stand for nodes, on one
-//! segment, and three ways to make one of them sick.
+//! segment, and a way to make one of them sick.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
@@ -12,7 +12,6 @@ use std::time::Duration;
 use crate::cgroup::Cgroup;
 use crate::clock::second_of;
 use crate::netns::{DEVICE, Lab, Netns};
-use crate::nft::Rules;
 use crate::process::{Collected, Reaped, collect};
 use crate::unpacked;
 use crate::wait::{ensure, eventually};
@@ -23,49 +22,8 @@ const SERF: &str = "serf";
 /// TCP, and those of the command line.
 const POOLS: [(u16, u16); 2] = [(7946, 7373), (7947, 7374)];
 
-/// How a node is sick.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeFault {
-    /// It gets the processor for short turns only.
-    Starved,
-    /// It loses half of its packets, in each direction.
-    Lossy,
-    /// It stands still for seconds, again and again, as a machine that its host forgets.
-    Paused,
-}
-
-impl NodeFault {
-    /// All of them.
-    pub const ALL: [Self; 3] = [Self::Starved, Self::Lossy, Self::Paused];
-
-    /// In a word.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Starved => "starved",
-            Self::Lossy => "lossy",
-            Self::Paused => "paused",
-        }
-    }
-
-    /// What is done to the node, in a sentence.
-    pub fn text(self) -> &'static str {
-        match self {
-            Self::Starved => "gets the processor for 50 ms of each 3 s",
-            Self::Lossy => "loses half of its packets in each direction",
-            Self::Paused => "stands still for 6 s of each 10 s",
-        }
-    }
-
-    /// How long it stands still, and how long it runs then.
-    fn turns(self) -> Option<(Duration, Duration)> {
-        let turns = |still, runs| Some((Duration::from_millis(still), Duration::from_millis(runs)));
-        match self {
-            Self::Starved => turns(2950, 50),
-            Self::Paused => turns(6000, 4000),
-            Self::Lossy => None,
-        }
-    }
-}
+/// What is done to a sick node, as to a machine that its host forgets.
+pub const FAULT: &str = "stands still for 6 s of each 10 s";
 
 /// One node: a namespace, and a cgroup with all its processes, which are serfs.
 #[derive(Debug)]
@@ -232,22 +190,9 @@ impl GossipCluster {
     }
 
     /// Makes a member sick until the guard goes.
-    pub fn disturb(&self, name: &str, fault: NodeFault) -> FaultyMember {
+    pub fn disturb(&self, name: &str) -> FaultyMember {
         let member = self.member(name);
-        let Some((still, runs)) = fault.turns() else {
-            let lose = |hook: &str, device: &str| {
-                format!(
-                    " chain {hook} {{ type filter hook {hook} priority 0; {device} \"{DEVICE}\" \
-                     numgen random mod 100 < 50 counter name hit drop\n }}\n"
-                )
-            };
-            let chains = lose("input", "iifname") + &lose("output", "oifname");
-            let rules = Rules::load(&member.netns, &chains);
-            return FaultyMember {
-                _rules: Some(rules),
-                turns: None,
-            };
-        };
+        let [still, runs] = [6, 4].map(Duration::from_secs);
         let well = Arc::new(AtomicBool::new(false));
         let file = member.cgroup.path().join("cgroup.freeze");
         let ends = Arc::clone(&well);
@@ -263,7 +208,6 @@ impl GossipCluster {
             }
         });
         FaultyMember {
-            _rules: None,
             turns: Some((well, turns)),
         }
     }
@@ -272,7 +216,6 @@ impl GossipCluster {
 /// A sick member; it is well again when this is dropped.
 #[derive(Debug)]
 pub struct FaultyMember {
-    _rules: Option<Rules>,
     turns: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
 }
 

@@ -75,11 +75,6 @@ pub fn connect(socket: &Path) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// Sends a request such as `GET /metrics`, and leaves the answer to the caller. With HTTP/1.0 it is not chunked.
-pub fn send(stream: &mut impl Write, request: &str) -> io::Result<()> {
-    write(stream, &format!("{request} HTTP/1.0"), &[], "")
-}
-
 /// Sends such a request and returns the body of the answer. `body` is a content type and the content. A status other than
 /// 2xx is an error.
 pub fn ask(

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -31,7 +30,7 @@ pub struct Prometheus {
     child: Reaped,
     address: SocketAddr,
     prefix: String,
-    folder: TempDir,
+    _folder: TempDir,
     stderr: Collected,
 }
 
@@ -42,15 +41,6 @@ pub struct Sample {
     pub labels: Labels,
     /// Value.
     pub value: f64,
-}
-
-/// One series of a range query's answer.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Series {
-    /// Labels, without the name.
-    pub labels: Labels,
-    /// Time as seconds since 1970, and value.
-    pub values: Vec<(f64, f64)>,
 }
 
 impl Prometheus {
@@ -74,7 +64,7 @@ impl Prometheus {
                 folder.path().join("data").display()
             ))
             .arg(format!("--web.listen-address={address}"))
-            .args(["--web.enable-lifecycle", "--log.level=warn"])
+            .arg("--log.level=warn")
             .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -91,7 +81,7 @@ impl Prometheus {
             child: Reaped(child),
             address,
             prefix: prefix.to_owned(),
-            folder,
+            _folder: folder,
             stderr,
         };
         prometheus.wait_ready();
@@ -119,11 +109,6 @@ impl Prometheus {
         });
     }
 
-    /// Where it listens.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
     /// Its base URL, without a slash at the end.
     pub fn url(&self) -> String {
         format!("http://{}{}", self.address, self.prefix)
@@ -132,14 +117,6 @@ impl Prometheus {
     /// What it said on stderr so far.
     pub fn stderr(&self) -> String {
         self.stderr.text()
-    }
-
-    /// Gives it another scrape configuration and other rules, and waits until they are in force.
-    pub fn reconfigure(&self, scrape_configs: &str, rules: &[&Path]) {
-        let config = self.folder.path().join("prometheus.yml");
-        fs::write(&config, configuration(scrape_configs, rules)).expect("files can be written");
-        let response = self.http("POST", "/-/reload");
-        assert_eq!(response.status, 200, "{}", response.body);
     }
 
     /// Asks for a path below its URL.
@@ -178,32 +155,6 @@ impl Prometheus {
             .collect()
     }
 
-    /// A query over the last `span`, to now.
-    pub fn query_range(&self, expression: &str, span: Duration, step: Duration) -> Vec<Series> {
-        let end = SystemTime::UNIX_EPOCH.elapsed().expect("it is after 1970");
-        let start = end.saturating_sub(span);
-        let data = self.api(&format!(
-            "/api/v1/query_range?query={}&start={}&end={}&step={}",
-            encoded(expression),
-            start.as_secs_f64(),
-            end.as_secs_f64(),
-            step.as_secs_f64()
-        ));
-        let result = data["result"].as_array().expect("a matrix");
-        result
-            .iter()
-            .map(|series| Series {
-                labels: labels(&series["metric"]),
-                values: series["values"]
-                    .as_array()
-                    .expect("points")
-                    .iter()
-                    .map(point)
-                    .collect(),
-            })
-            .collect()
-    }
-
     /// Waits until a query answers what `holds`; panics with its last answer.
     pub fn await_query(
         &self,
@@ -230,22 +181,6 @@ impl Prometheus {
             up.len() == targets
         });
     }
-
-    /// Stops it in the middle of whatever it does, so that it does not answer, until the guard goes.
-    pub fn pause(&self) -> Paused<'_> {
-        self.child.signal(Signal::STOP);
-        Paused(self)
-    }
-}
-
-/// A Prometheus that is stopped; it goes on when this is dropped.
-#[derive(Debug)]
-pub struct Paused<'a>(&'a Prometheus);
-
-impl Drop for Paused<'_> {
-    fn drop(&mut self) {
-        self.0.child.signal(Signal::CONT);
-    }
 }
 
 /// The scrape job of agents, with their nodes' names.
@@ -259,26 +194,6 @@ pub fn agents_job(agents: &[(&str, SocketAddr)]) -> String {
         .expect("strings can be written");
     }
     job
-}
-
-/// Copies the chart's rules into a folder, to be evaluated every second. With `wait`, alerts are pending for that long
-/// instead of minutes, and subqueries have a step each second. The time ranges of the queries stay as they are.
-pub fn hurried_rules(folder: &Path, wait: Option<Duration>) -> [PathBuf; 2] {
-    ["recording.yaml", "alerts.yaml"].map(|name| {
-        let text = kubernetes::read(&format!("deploy/helm/tracer/files/rules/{name}"));
-        let lines = text.lines().map(|line| match wait {
-            _ if line.starts_with("    interval: ") => "    interval: 1s".to_owned(),
-            Some(wait) if line.starts_with("        for: ") => {
-                format!("        for: {}s", wait.as_secs())
-            }
-            Some(_) => line.replace(":30s]", ":1s]"),
-            None => line.to_owned(),
-        });
-        let lines: Vec<String> = lines.collect();
-        let copy = folder.join(name);
-        fs::write(&copy, lines.join("\n")).expect("files can be written");
-        copy
-    })
 }
 
 /// The queries that the manual suggests.
@@ -344,26 +259,4 @@ fn encoded(text: &str) -> String {
         }
     }
     encoded
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn prometheus_scrapes_itself_and_answers_queries() {
-        let prometheus = Prometheus::start("[]", &[]);
-        let own = format!(
-            "- job_name: own\n  static_configs:\n  - targets: ['{}']\n",
-            prometheus.address()
-        );
-        prometheus.reconfigure(&own, &[]);
-        prometheus.await_up("own", 1);
-        let up = prometheus.query("up");
-        assert_eq!(up[0].labels["job"], "own");
-        let minute = Duration::from_mins(1);
-        let series = prometheus.query_range("up", minute, INTERVAL);
-        assert_eq!(series[0].labels["job"], "own");
-        assert_eq!(prometheus.query("1 + 1")[0].value.to_string(), "2");
-    }
 }

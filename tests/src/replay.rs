@@ -31,7 +31,6 @@ struct Node {
     path: String,
     name: String,
     growth: Vec<Growth>,
-    answers: bool,
 }
 
 struct Shared {
@@ -95,16 +94,7 @@ impl Replay {
             path,
             name: name.to_owned(),
             growth: growth.to_vec(),
-            answers: true,
         });
-    }
-
-    /// From here on the node's agent does not answer.
-    pub fn silence(&self, cluster: &str, name: &str) {
-        let path = format!("/{cluster}/{name}");
-        let mut nodes = self.shared.nodes();
-        let node = nodes.iter_mut().find(|node| node.path == path);
-        node.expect("there is such a node").answers = false;
     }
 
     /// The scrape job for all of them, each cluster with a label of its own.
@@ -145,9 +135,7 @@ impl Shared {
     fn tell(&self, path: &str) -> Option<String> {
         let seconds = self.started.elapsed().as_secs_f64();
         let nodes = self.nodes();
-        let node = nodes
-            .iter()
-            .find(|node| node.path == path && node.answers)?;
+        let node = nodes.iter().find(|node| node.path == path)?;
         let name = &node.name;
         let grown = |growth: &Growth| (growth.rate * seconds).floor();
         let mut body = String::new();
@@ -209,7 +197,5 @@ mod tests {
         assert_eq!(metrics.get("a", &[("node", "n1"), ("x", "y")]), Some(3.0));
         assert!(metrics.get("b", &[("node", "n1")]) > Some(1.0));
         assert!(metrics.get("new", &[("node", "n1"), ("z", "0")]) > Some(0.0));
-        replay.silence("c", "n1");
-        assert_eq!(ask().status, 503);
     }
 }

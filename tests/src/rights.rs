@@ -119,12 +119,6 @@ pub enum Command {
     ProgTestRun = 10,
 }
 
-/// Runs `f` on a thread that may not call bpf(2): EPERM, as the runtimes' seccomp profiles have it. A
-/// process started by it may not either.
-pub fn without_bpf<T: Send>(f: impl FnOnce() -> T + Send) -> T {
-    under_filter(BTreeMap::from([(BPF, Vec::new())]), Errno::PERM, f)
-}
-
 /// The same, and only this command is refused.
 pub fn without_command<T: Send>(command: Command, f: impl FnOnce() -> T + Send) -> T {
     let is = SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, command as u64);
@@ -144,11 +138,6 @@ pub fn without_ipv6<T: Send>(f: impl FnOnce() -> T + Send) -> T {
         Errno::AFNOSUPPORT,
         f,
     )
-}
-
-/// The same, and nothing is refused: as in most containers, where a filter is in force that minds others.
-pub fn under_a_filter<T: Send>(f: impl FnOnce() -> T + Send) -> T {
-    under_filter(BTreeMap::new(), Errno::PERM, f)
 }
 
 fn under_filter<T: Send>(

@@ -23,11 +23,6 @@ impl StandinBalancer {
         Self::attach_with(service, verdict, &["multi"])
     }
 
-    /// The same so that the kernel allows no second program, as early versions of both do.
-    pub fn attach_exclusive(service: SocketAddr, verdict: Verdict) -> Self {
-        Self::attach_with(service, verdict, &[])
-    }
-
     fn attach_with(service: SocketAddr, verdict: Verdict, flags: &[&str]) -> Self {
         let calls = if service.is_ipv4() {
             ["connect4", "sendmsg4"]

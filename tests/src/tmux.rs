@@ -65,20 +65,9 @@ impl Terminal {
         self.ask(&["capture-pane", "-p"])
     }
 
-    /// The same with its escape sequences.
-    pub fn painted(&self) -> String {
-        self.ask(&["capture-pane", "-p", "-e"])
-    }
-
     /// What programs have called the terminal.
     pub fn title(&self) -> String {
         self.ask(&["display-message", "-p", "#{pane_title}"])
-    }
-
-    /// Another size.
-    pub fn resize(&self, width: u16, height: u16) {
-        let size = [width.to_string(), height.to_string()];
-        self.ask(&["resize-window", "-x", &size[0], "-y", &size[1]]);
     }
 
     /// True while a full-screen program's screen is up.

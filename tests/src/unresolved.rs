@@ -1,8 +1,8 @@
 //! Makes the kernel give up on neighbours that do not answer, without its timer.
 //!
 //! Some kernels hide a timer's drops from eBPF programs ([`crate::unseen`]). `ip neigh change … nud failed` drops the waiting
-//! packets in the same function, `neigh_invalidate`, and always visibly. `dns_exact` covers the timer for forwarded
-//! queries. The timer also takes over after 0.7 s, if this thread gets no CPU in time.
+//! packets in the same function, `neigh_invalidate`, and always visibly. The timer takes over after 0.7 s,
+//! if this thread gets no CPU in time.
 
 use std::collections::HashMap;
 use std::process::Command;

@@ -201,3 +201,10 @@ fn loopback_connects_count_for_the_pod(scene: &mut Scene, client: &Pod) {
     scene.expect_events(client, &ended);
     scene.check(&[(client, &tally)]);
 }
+
+#[test]
+fn every_result_of_a_bridged_pod_is_what_the_client_saw() {
+    let (mut scene, [client]) = Scene::new(Wiring::Bridged, ["client"]);
+    let tally = every_way(&mut scene, &client);
+    scene.settle(&[(&client, &tally)]);
+}

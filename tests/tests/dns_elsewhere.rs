@@ -11,12 +11,13 @@ use rustix::fd::OwnedFd;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketType, bind, ipproto, recv, sendto, socket, sockopt,
 };
-use tests::Family;
 use tests::dns::packet::answer;
 use tests::dns::scene::lookups;
-use tests::dns::{A, Lookup, Scene};
+use tests::dns::{A, Lookup, Scene, Server};
 use tests::nft::Rules;
 use tests::router::Wiring;
+use tests::wait::ensure;
+use tests::{Family, eventually};
 
 const UDP_HEADER: usize = 8;
 
@@ -96,4 +97,82 @@ fn dropped_answers_of_a_remote_server_are_matched_by_content() {
     let to = Family::ALL.map(|family| scene.address(family));
     scene.ask(&lookups(&["ok-after"], &to));
     scene.settle();
+}
+
+/// The node puts what it forwards into a tunnel to another node: what dies there is inside.
+#[test]
+fn dropped_vxlan_packets_are_matched_by_their_inner_headers() {
+    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+    // Client and server by way of VXLAN between the node and the server's pod.
+    let (router, far) = (Arc::clone(&scene.router), Arc::clone(&scene.far.netns));
+    let [near_end, far_end] = [scene.far.hub(Family::V4), scene.far.address(Family::V4)];
+    for (netns, local, remote, inner) in [
+        (&router, near_end, far_end, "172.31.9.1"),
+        (&far, far_end, near_end, "172.31.9.2"),
+    ] {
+        netns.ip(&format!(
+            "link add vx0 type vxlan id 42 local {local} remote {remote} dstport 4789"
+        ));
+        netns.ip(&format!("address add {inner}/24 dev vx0"));
+        netns.ip("link set vx0 up");
+    }
+    let server: IpAddr = "172.31.9.2".parse().expect("an address");
+    far.ip(&format!(
+        "route replace {} via 172.31.9.1",
+        scene.client.address(Family::V4)
+    ));
+    let inside = Server::start(&far, &[server]);
+    eventually(Duration::from_secs(5), || {
+        let tally = scene.ask(&asked(server, "ok", 1));
+        ensure(tally.answered() == 1, || {
+            "the tunnel carries nothing".to_owned()
+        })
+    });
+    // What was lost until the tunnel stood is not this test's affair.
+    let before = scene.agent.metrics();
+    let mut dropped = 0;
+    for (what, netns, hook, matches) in [
+        (
+            "outer query, the node's OUTPUT",
+            &router,
+            "output",
+            "udp dport 4789",
+        ),
+        (
+            "outer answer, the node's INPUT",
+            &router,
+            "input",
+            "udp dport 4789",
+        ),
+        (
+            "inner answer, the node's FORWARD",
+            &router,
+            "forward",
+            "udp sport 53",
+        ),
+    ] {
+        let rules = Rules::drop(netns, hook, matches);
+        let lookups = asked(server, "ok-tunnel", 4);
+        let tally = scene.ask(&lookups);
+        assert_eq!(tally.outcome("timeout"), 4, "the lab failed, {what}");
+        assert!(rules.hits() >= 4, "the lab failed, {what}");
+        dropped += rules.hits();
+        scene.expect(what, &lookups, "netfilter", &["netfilter_drop"]);
+    }
+    let name = "tracer_pod_dns_failures_total";
+    eventually(Duration::from_secs(5), || {
+        let [namespace, pod] = scene.client.labels();
+        let labels = [namespace, pod, ("cause", "netfilter")];
+        let grown = scene.agent.metrics().growth(&before, name, &labels);
+        ensure(grown == 12, || format!("{grown} of 12"))?;
+        // The drops are the client's too, though the packet around was from node to node. The node itself may have
+        // something to say into the tunnel (neighbour discovery), once or twice.
+        let labels = [namespace, pod, ("reason", "netfilter_drop")];
+        let drops = "tracer_pod_drops_total";
+        let grown = scene.agent.metrics().growth(&before, drops, &labels);
+        ensure((12..=dropped).contains(&grown), || {
+            format!("{grown} of {dropped} drops")
+        })
+    });
+    drop(inside);
 }

@@ -1,13 +1,13 @@
 //! Hook `dns` behind address translation: lookups are matched, the server shown is the one asked, and
 //! what kills their packets is named.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tests::Family;
 use tests::dns::scene::lookups;
-use tests::dns::{A, Client, Lookup, Scene};
+use tests::dns::{A, Client, Lookup, Scene, Server};
 use tests::netns::Netns;
 use tests::nft::Rules;
 use tests::router::Wiring;
@@ -131,6 +131,42 @@ fn masqueraded_lookups_are_counted() {
     assert!(
         all[seen..].iter().all(|seen| hubs.contains(&seen.from)),
         "the lab failed: not masqueraded"
+    );
+    scene.settle();
+}
+
+/// As a mesh's sidecar has it: what goes to port 53 ends at a local port that is no DNS port.
+#[test]
+fn lookups_redirected_to_a_sidecar_port_are_counted() {
+    let (_lab, mut scene) = Scene::new(Wiring::Routed);
+    let client = Arc::clone(&scene.client.netns);
+    let local: [SocketAddr; 2] =
+        ["127.0.0.1:15053", "[::1]:15053"].map(|text| text.parse().expect("an address and a port"));
+    let sidecar = client.run(|| Server::start_here(&local));
+    let received = scene.server.received();
+    let redirect = Rules::load(
+        &client,
+        " chain sidecar { type nat hook output priority -100; udp dport 53 counter name hit redirect \
+         to :15053; }\n",
+    );
+    translated(
+        &mut scene,
+        &redirect,
+        &[
+            ("query, OUTPUT", &client, "output", "udp dport 15053"),
+            ("query, INPUT", &client, "input", "udp dport 15053"),
+            ("answer, INPUT", &client, "input", "udp sport { 53, 15053 }"),
+        ],
+    );
+    assert_eq!(
+        scene.server.received(),
+        received,
+        "the lab failed: not redirected"
+    );
+    assert!(
+        sidecar.received() >= 28,
+        "the lab failed: {}",
+        sidecar.received()
     );
     scene.settle();
 }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tests::clock::second_of;
 use tests::eventually;
-use tests::gossip::NodeFault;
 use tests::incident::sick_node::{SICK, SickNode, TABLE, begin_fault, end_fault};
 use tests::incident::{Timeline, page};
 use tests::lasting::{self, Scrape};
@@ -17,7 +16,7 @@ fn a_paused_node_is_named() {
     let nodes = || scene.gossip.members.iter().map(|of| of.name.as_str());
     let scrape = |node| Scrape::from(scene.agent(node).metrics());
     let first: Vec<_> = nodes().map(scrape).collect();
-    let sick = begin_fault(&mut timeline, &scene, NodeFault::Paused);
+    let sick = begin_fault(&mut timeline, &scene);
     let last: Vec<_> = nodes().map(scrape).collect();
     end_fault(&mut timeline, sick);
     let took = timeline.assert_named();

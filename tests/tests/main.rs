@@ -28,6 +28,7 @@ mod dns_nat;
 mod dns_netfilter;
 mod dns_over_tcp;
 mod dns_paths;
+mod dns_ports;
 mod dns_resolvers;
 mod dns_served;
 mod doctor;

@@ -202,3 +202,24 @@ fn a_socket_whose_backend_has_left_the_service_is_named() {
     });
     cluster.scene.agent.stop_cleanly();
 }
+
+#[test]
+fn without_api_rights_peers_stay_unnamed_and_this_is_logged_once() {
+    let mut cluster = Cluster::new(|server| {
+        server.apply_service("payments", SERVICE, LONG_AGO);
+        server.apply_remote_pod("search-1", "node-2", REMOTE, LONG_AGO);
+        server.refuse(403, &["/services"]);
+    });
+    for earlier in 0..2 {
+        assert_eq!(cluster.peer(SERVICE, earlier), Value::Null);
+    }
+    // What is allowed still has a name.
+    assert_eq!(cluster.peer(REMOTE, 0)["pod"], "shop/search-1");
+    let said = cluster.scene.agent.stderr();
+    assert_eq!(
+        said.matches("without some of their names").count(),
+        1,
+        "{said}"
+    );
+    cluster.scene.agent.stop_cleanly();
+}

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use tests::containerd::{Containerd, CriPod};
+use tests::containerd::{Containerd, CriPod, PREFIX_V6};
 use tests::host::HostLock;
 use tests::neigh::table_fulls;
 use tests::wait::ensure;
@@ -78,6 +78,31 @@ fn await_dns_failures(agent: &Agent, pod: &CriPod, expected: u64) {
             format!("{} has {count} failed lookups, not {expected}", pod.name)
         })
     });
+}
+
+#[test]
+fn a_pod_of_both_families_is_named_for_each() {
+    let _lock = HostLock::take();
+    let mut lab = Containerd::start_dual_stack();
+    // For both families.
+    let _server = lab.node.udp("[::]:53");
+    let agent = agent(&lab, "cri");
+    let dual = lab.pod("dual");
+    let server = format!("{PREFIX_V6}:1");
+    lab.sh(&dual, &lookups(2));
+    lab.sh(&dual, &lookups(3).replace(NODE, &server));
+    await_dns_failures(&agent, &dual, 5);
+    lab.remove(&dual);
+    // Both addresses went with it.
+    eventually(Duration::from_secs(5), || {
+        let metrics = agent.metrics();
+        let told = metrics.sum("tracer_gone_pod_address_info", &dual.labels());
+        ensure(told > 1.5 && told < 2.5, || {
+            format!("{told} addresses are told")
+        })
+    });
+    agent.stop_cleanly();
+    lab.end();
 }
 
 /// The neighbour table and its limits belong to the whole kernel.

@@ -178,6 +178,16 @@ fn pods_are_kept_and_age_while_the_api_server_is_down(server: &StandinApiserver,
     await_pods(agent, 2, AFTER_PAUSES);
 }
 
+#[test]
+fn forbidden_api_response_is_shown_in_readiness() {
+    let server = StandinApiserver::start();
+    server.fail(&[Fault::Status(403); 5]);
+    let folder = tempfile::tempdir().expect("temporary folders can be made");
+    let agent = Agent::launch_watching(&server.kubeconfig(folder.path()), &[]);
+    agent.await_readiness(Duration::from_secs(15), 503, &["cannot list resource"]);
+    agent.stop_cleanly();
+}
+
 /// A hierarchy of version 1 needs the real root of the cgroups.
 mod alone {
     use super::*;

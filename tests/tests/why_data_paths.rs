@@ -9,7 +9,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use tests::field::apps::{REFUSED, Seen, TIMEOUT, send_query};
 use tests::field::causes::{DNS_CACHE, DNS_ERROR, FIREWALL, MESH_DOWN, PLUGIN_FILTER, failed};
 use tests::field::{Case, Host, replay, replay_over, shell};
-use tests::netlink::add_dropping_netkit;
+use tests::netlink::{StandinQueueReader, add_dropping_netkit};
 use tests::netns::DEVICE;
 use tests::nft::Rules;
 use tests::standin_cilium::drop_from;
@@ -236,4 +236,25 @@ fn drops_of_netkit_open_vswitch_and_ipvs_are_explained() {
             case.expect(ovs, &[PLUGIN_FILTER, "open vswitch", &failed(6)]);
         },
     );
+}
+
+#[test]
+fn packets_that_a_queue_reader_denies_or_nobody_reads_are_named() {
+    replay(["cart", "web", "api"], |case, [cart, web, api]| {
+        let (iptables, number) = case.pick(("iptables-legacy", 100), ("ip6tables-legacy", 200));
+        let _reader = StandinQueueReader::start(case.node, number);
+        for (pod, queue) in [(&*cart, number), (web, number + 1)] {
+            shell(
+                case.node,
+                &format!(
+                    "{iptables} -w -A FORWARD -s {} -j NFQUEUE --queue-num {queue}",
+                    pod.ip
+                ),
+            );
+        }
+        cart.call(6, api.at(80), TIMEOUT);
+        web.look_up(6, api.at(53), "ok.test", Seen::NoAnswer);
+        case.expect(cart, &[PLUGIN_FILTER, "nfqueue", &failed(6)]);
+        case.expect(web, &[PLUGIN_FILTER, "nfqueue", &failed(6)]);
+    });
 }

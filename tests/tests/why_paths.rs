@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use tests::entries::{know, mac};
 use tests::field::apps::{Call, LONG, REFUSED, SHORT, Seen};
-use tests::field::causes::{DUPLICATE, LARGE_PACKETS, LOSSY_PATH, SLOW_PATH, failed};
+use tests::field::causes::{DUPLICATE, LARGE_PACKETS, LOSSY_PATH, SLOW_PATH, TOO_BIG, failed};
 use tests::field::{Case, Host, replay, replay_over, replay_with, shell};
+use tests::nft::Rules;
 use tests::process::Reaped;
 use tests::wait::ensure;
 use tests::{Family, eventually, netns::DEVICE};
@@ -192,6 +193,34 @@ fn a_duplicate_address_is_named() {
             let seen = new.at_once(6, || Call::new(api.at(80), SHORT).run());
             assert!(!seen.contains(&Seen::Answer), "{seen:?}");
             case.expect(new, &[DUPLICATE, &new.ip.to_string()]);
+        },
+    );
+}
+
+/// The node's route has a small MTU. Only one of two servers gets the ICMP error that reports it.
+#[test]
+fn packets_too_big_for_this_node_are_named_only_if_calls_fail() {
+    replay(
+        ["cart", "deaf", "other", "files"],
+        |case, [cart, deaf, other, files]| {
+            let _servers = (deaf.serve(443), files.serve(443));
+            for client in [&cart, &other] {
+                case.node.ip(&format!(
+                    "route add {} dev {} mtu lock 1300",
+                    client.ip, client.link
+                ));
+            }
+            let error = case.pick(
+                "icmp type destination-unreachable",
+                "icmpv6 type packet-too-big",
+            );
+            let filter = Rules::drop(&deaf.netns, "input", error);
+            other.send(5, download(files.at(443), 50_000), Seen::Answer);
+            cart.send(5, download(deaf.at(443), 50_000), Seen::NoAnswer);
+            assert!(filter.hits() > 0);
+            case.expect(cart, &[TOO_BIG]);
+            case.expect_fine(other);
+            case.expect_fine(files);
         },
     );
 }

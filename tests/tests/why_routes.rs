@@ -7,8 +7,8 @@ use std::thread;
 use tests::Family;
 use tests::field::apps::{Call, REFUSED, SHORT, Seen, TIMEOUT};
 use tests::field::causes::{
-    DELETED_ROUTE, DEVICE_DOWN, FIREWALL, NEXT_NODE, NO_MASQUERADE, OTHER_PORT, POD_ROUTE,
-    REVERSE_PATH, ROUTE_MISSING, TUNNEL, WRONG_MAC, failed,
+    CHECKSUM, DELETED_ROUTE, DEVICE_DOWN, FIREWALL, NEXT_NODE, NO_MASQUERADE, OTHER_PORT,
+    POD_ROUTE, REVERSE_PATH, ROUTE_MISSING, TUNNEL, WRONG_MAC, failed,
 };
 use tests::field::{Case, Host, replay, replay_over, shell};
 use tests::netns::DEVICE;
@@ -340,4 +340,53 @@ fn a_wrong_permanent_entry_in_a_pod_is_named() {
         case.expect_after(cart, &words, || cart.call(3, api.at(80), TIMEOUT));
         case.expect_after(web, &[OTHER_PORT], || web.call(6, api.at(81), REFUSED));
     });
+}
+
+#[test]
+fn wrong_checksums_are_named() {
+    replay(["caller", "asker", "server"], |case, pods| {
+        let pods = pods.each_ref();
+        fail_with(case, pods, &[CHECKSUM], || {
+            for pod in pods {
+                shell(&pod.netns, &format!("ethtool -K {DEVICE} tx off rx off"));
+            }
+            [
+                "tcp dport 80 @th,128,16 set 1",
+                "udp dport 53 @th,48,16 set 1",
+            ]
+            .map(|rule| case.rule("filter hook forward priority 0", rule))
+        });
+    });
+}
+
+/// Security groups for pods on EKS. The other pod really lacks its route.
+#[test]
+fn a_route_in_the_pods_own_table_is_not_missing() {
+    replay(
+        ["cart", "web", "db", "vlan"],
+        |case, [cart, web, db, vlan]| {
+            let (link, ip) = (&cart.link, case.pick("ip -4", "ip -6"));
+            shell(
+                case.node,
+                &format!(
+                    "{ip} route add default via {next}; {ip} route add default via {next} table 101
+             {ip} route flush dev {link}; {ip} route add {own} dev {link} table 101
+             {ip} rule add iif {link} table 101; {ip} rule add iif {trunk} table 101
+             {ip} route flush dev {broken}",
+                    next = vlan.ip,
+                    own = cart.ip,
+                    trunk = vlan.link,
+                    broken = db.link,
+                ),
+            );
+            let _server = vlan.serve(81);
+            cart.call(1, vlan.at(81), Seen::Answer);
+            let _security_group = case.lose(vlan, "tcp dport 80");
+            case.expect_after(web, &[ROUTE_MISSING, &db.name], || {
+                cart.call(6, vlan.at(80), TIMEOUT);
+                web.call(6, db.at(80), TIMEOUT);
+            });
+            case.expect(cart, &["does not answer"]);
+        },
+    );
 }

@@ -55,11 +55,6 @@ pub fn ensure_current() -> Result<()> {
     Ok(())
 }
 
-/// True if the object must be built again.
-pub fn is_stale() -> Result<bool> {
-    Ok(why_stale()?.is_some())
-}
-
 /// Fails if the sources have changed since the committed object was built.
 pub fn require_current() -> Result<()> {
     if let Some(why) = why_stale()? {

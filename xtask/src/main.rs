@@ -77,7 +77,7 @@ enum Verb {
     Btf(btf::Wanted),
     /// Turn a terminal's screen, as `tmux capture-pane -p -e` writes it, into a picture
     Picture {
-        /// The screen; the tests of `top` write theirs where TRACER_PANES names a folder
+        /// A file with the output of `tmux capture-pane -p -e`
         pane: std::path::PathBuf,
         /// Where the SVG goes
         svg: std::path::PathBuf,

@@ -1,5 +1,5 @@
 //! `cargo xtask picture PANE SVG`: a terminal's screen, as `tmux capture-pane -p -e` writes it, as a
-//! picture. The tests write panes where `TRACER_PANES` names a folder.
+//! picture. `docs/top.svg` is made this way.
 
 use std::fmt::Write as _;
 use std::fs;

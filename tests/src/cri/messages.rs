@@ -26,8 +26,6 @@ pub struct Namespaces {
 pub struct SandboxSecurity {
     #[prost(message, optional, tag = "1")]
     pub namespaces: Option<Namespaces>,
-    #[prost(bool, tag = "6")]
-    pub privileged: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -77,68 +75,9 @@ pub struct ContainerMetadata {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Capabilities {
-    #[prost(string, repeated, tag = "1")]
-    pub add: Vec<String>,
-    #[prost(string, repeated, tag = "2")]
-    pub drop: Vec<String>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct User {
-    #[prost(int64, tag = "1")]
-    pub id: i64,
-}
-
-/// 0 is the runtime's default, 1 is none.
-#[derive(Clone, PartialEq, Message)]
-pub struct Profile {
-    #[prost(int32, tag = "1")]
-    pub kind: i32,
-}
-
-#[derive(Clone, PartialEq, Message)]
 pub struct ContainerSecurity {
-    #[prost(message, optional, tag = "1")]
-    pub capabilities: Option<Capabilities>,
-    #[prost(bool, tag = "2")]
-    pub privileged: bool,
     #[prost(message, optional, tag = "3")]
     pub namespaces: Option<Namespaces>,
-    #[prost(message, optional, tag = "5")]
-    pub user: Option<User>,
-    #[prost(bool, tag = "7")]
-    pub read_only_root: bool,
-    #[prost(bool, tag = "11")]
-    pub no_new_privileges: bool,
-    #[prost(string, repeated, tag = "13")]
-    pub masked_paths: Vec<String>,
-    #[prost(string, repeated, tag = "14")]
-    pub read_only_paths: Vec<String>,
-    #[prost(message, optional, tag = "15")]
-    pub seccomp: Option<Profile>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Variable {
-    #[prost(string, tag = "1")]
-    pub key: String,
-    #[prost(string, tag = "2")]
-    pub value: String,
-}
-
-/// A folder of the node in a container.
-#[derive(Clone, PartialEq, Message)]
-pub struct Mount {
-    #[prost(string, tag = "1")]
-    pub inside: String,
-    #[prost(string, tag = "2")]
-    pub of_node: String,
-    #[prost(bool, tag = "3")]
-    pub read_only: bool,
-    /// 0 is private, 1 from the node to the container.
-    #[prost(int32, tag = "5")]
-    pub propagation: i32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -155,12 +94,6 @@ pub struct ContainerConfig {
     pub image: Option<Image>,
     #[prost(string, repeated, tag = "3")]
     pub command: Vec<String>,
-    #[prost(string, repeated, tag = "4")]
-    pub arguments: Vec<String>,
-    #[prost(message, repeated, tag = "6")]
-    pub variables: Vec<Variable>,
-    #[prost(message, repeated, tag = "7")]
-    pub mounts: Vec<Mount>,
     #[prost(string, tag = "11")]
     pub log_path: String,
     #[prost(message, optional, tag = "15")]

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -84,11 +83,6 @@ impl Resolver {
         fs::write(folder.path().join("nsswitch.conf"), "hosts: files dns\n")
             .expect("file can be written");
         Self { folder }
-    }
-
-    /// A file beside it.
-    pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
     }
 
     /// A program that has it as its `/etc/resolv.conf`, in a mount namespace of its own. The host's plugins for names, such as

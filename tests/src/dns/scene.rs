@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::truth::{check_node, compare};
 use super::{A, AAAA, Client, Lookup, Server, Tally};
 use crate::agent::Agent;
-use crate::events::{Event, Events};
+use crate::events::Events;
 use crate::faults::Faults;
 use crate::neigh::Family;
 use crate::netns::{DEVICE, Lab, Netns, Pod};
@@ -148,27 +148,6 @@ impl Scene {
                     "{what}: not {cause} {reasons:?} {server}: {shown}"
                 ));
             }
-        }
-    }
-
-    /// The client's failures told in events so far, by cause and drop reason; waits for as many as it
-    /// had, for two seconds.
-    pub fn told(&mut self, pod: &Pod, failures: u64) -> BTreeMap<(String, String), u64> {
-        let end = Instant::now() + patient(Duration::from_secs(2));
-        loop {
-            let of_pod = |event: &&Event| event.is("dns_failure", pod.netns.name());
-            let mut told = BTreeMap::new();
-            for event in self.events.seen.iter().filter(of_pod) {
-                let key = (
-                    event.text("cause").to_owned(),
-                    event.text("drop_reason").to_owned(),
-                );
-                *told.entry(key).or_default() += 1;
-            }
-            if told.values().sum::<u64>() >= failures || Instant::now() >= end {
-                return told;
-            }
-            self.events.listen(Duration::from_millis(50));
         }
     }
 

@@ -48,16 +48,6 @@ impl StreamServer {
         let threads = addresses.iter().map(listen).collect();
         Self { shared, threads }
     }
-
-    /// Connections accepted so far.
-    pub fn connections(&self) -> u64 {
-        self.shared.connections.load(Ordering::Relaxed)
-    }
-
-    /// Queries received so far.
-    pub fn received(&self) -> u64 {
-        self.shared.received.load(Ordering::Relaxed)
-    }
 }
 
 impl Drop for StreamServer {

@@ -16,14 +16,10 @@ pub enum Entry {
     Address,
     /// An IPv6 address only.
     Ipv6Only,
-    /// An address of each family.
-    BothFamilies,
     /// It exists without records.
     Empty,
     /// It does not exist.
     Missing,
-    /// The answer is truncated and empty.
-    Truncated,
     /// The server refuses to answer.
     Refused,
 }
@@ -35,10 +31,8 @@ pub fn answer(query: &[u8], zone: impl Fn(&str) -> Entry) -> Option<Vec<u8>> {
     Some(match zone(&message.name) {
         Entry::Address => packet::answer(query, 0, false, is_ipv4),
         Entry::Ipv6Only => packet::answer(query, 0, false, !is_ipv4),
-        Entry::BothFamilies => packet::answer(query, 0, false, true),
         Entry::Empty => packet::answer(query, 0, false, false),
         Entry::Missing => packet::answer(query, 3, false, false),
-        Entry::Truncated => packet::answer(query, 0, true, false),
         Entry::Refused => packet::answer(query, 5, false, false),
     })
 }

@@ -10,8 +10,7 @@ use super::{Case, Host};
 use crate::Netns;
 use crate::netns::{DEVICE, await_ipv6};
 use crate::nft::Rules;
-use crate::process::{Reaped, run};
-use crate::wait::{ensure, eventually};
+use crate::process::run;
 
 /// Results of tc programs, from include/uapi/linux/pkt_cls.h.
 const TC_ACT_SHOT: u32 = 2;
@@ -71,31 +70,6 @@ impl Case<'_> {
             "filter hook forward priority 10",
             &format!("oifname {link} {matches} counter name hit meta mark set {TC_ACT_STOLEN}"),
         )
-    }
-
-    /// Delays all packets to a pod, through a relay on the node. Call it at most once per node.
-    pub fn delay(&self, to: &Host, seconds: f64) -> (Rules, Reaped) {
-        self.node
-            .ip_batch("tuntap add delay mode tap\nlink set delay up");
-        let mut relay = Command::new("python3");
-        relay.args([
-            "-c",
-            include_str!("../../corpus/delay.py"),
-            "tap",
-            &seconds.to_string(),
-        ]);
-        let relay = Reaped(self.node.run(|| relay.spawn()).expect("python3 runs"));
-        // The device has a carrier once the relay has opened it.
-        eventually(Duration::from_secs(30), || {
-            let device = shell(self.node, "ip link show delay");
-            ensure(device.contains("state UP"), || device)
-        });
-        let link = &to.link;
-        let chains = format!(
-            "chain away {{ type filter hook egress device {link} priority 0; meta mark 0 fwd to delay; }}
-             chain back {{ type filter hook ingress device delay priority 0; meta mark set 1 fwd to {link}; }}"
-        );
-        (Rules::at_devices(self.node, &chains), relay)
     }
 
     /// The address of a Service. No host has it.

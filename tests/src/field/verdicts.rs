@@ -164,31 +164,6 @@ impl Case<'_> {
         serde_json::from_str(&text).unwrap_or_default()
     }
 
-    /// The same from the snapshot alone, as if the pod's clients were on another machine.
-    pub fn why_without_events(&self, host: &Host) -> Value {
-        let recording = ask(self.agent, &["record"]);
-        let mut lines = recording.lines();
-        let header = lines.next().expect("a recording has a header");
-        let mut header: Value = serde_json::from_str(header).expect("it is JSON");
-        let snapshot = lines.next().expect("a recording has a snapshot");
-        let mut snapshot: Value = serde_json::from_str(snapshot).expect("it is JSON");
-        // The lab's node is a named namespace, so it owns its addresses as a pod does.
-        for flow in snapshot["flows"].as_array_mut().into_iter().flatten() {
-            flow["last_owner"].take();
-        }
-        let text = format!(
-            "{{\"tracer_recording\":{},\"events\":0,\"redacted\":false}}\n{snapshot}\n",
-            header["tracer_recording"].take()
-        );
-        let file = tempfile::NamedTempFile::new().expect("temporary files can be made");
-        fs::write(&file, text).expect("it is writable");
-        let mut command = tracer();
-        command
-            .args(["why", &host.name, "--output", "json", "--from"])
-            .arg(file.path());
-        serde_json::from_str(&run(&mut command, Duration::from_secs(10)).stdout).unwrap_or_default()
-    }
-
     /// Expects one finding for the pod, with all these words, of which one may be from [`causes`]. The verdict on the node must
     /// name the cause too.
     pub fn expect(&self, host: &Host, words: &[&str]) {
@@ -263,14 +238,6 @@ impl Case<'_> {
             let mut entries = history["entries"].as_array().into_iter().flatten();
             let alarm = entries.find(|entry| entry["severity"] != "info");
             ensure(alarm.is_none(), || format!("the history has {alarm:?}"))
-        });
-    }
-
-    /// Expects that the node's verdict has this health.
-    pub fn expect_health(&self, health: &str) {
-        self.results.check(|| {
-            let verdict = self.agent.why(None);
-            ensure(verdict["health"] == health, || verdict.to_string())
         });
     }
 
@@ -369,22 +336,6 @@ impl Case<'_> {
             })
         });
         shell(self.node, command);
-    }
-
-    /// What `tracer top --once` prints about the pod, without its name and its neighbour entries.
-    pub fn in_table(&self, host: &Host) -> Vec<String> {
-        let table = ask(self.agent, &["top", "--once", "--interval", "100ms"]);
-        let header = table
-            .lines()
-            .find(|line| line.starts_with("NAMESPACE"))
-            .expect("the table has a header");
-        table
-            .lines()
-            .filter(|line| line.contains(host.netns.name()))
-            .flat_map(|line| header.split_whitespace().zip(line.split_whitespace()))
-            .filter(|(column, _)| *column != "POD" && !column.starts_with("NEIGH"))
-            .map(|(column, value)| format!("{column}={value}"))
-            .collect()
     }
 
     /// Waits until the verdict on the pod no longer has these words.

@@ -1,9 +1,7 @@
 //! The incident *dead endpoint*: pods are replaced, and their clients, whose list of addresses is no
-//! longer brought up to date, go on calling the dead; and members of the control plane that fall
-//! silent.
+//! longer brought up to date, go on calling the dead.
 
 pub mod client;
-pub mod control;
 pub mod pod_node;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use super::story::{ENDS_SOON, await_end};
 use super::{NAMED_WITHIN, Stage, Timeline};
 use crate::agent::Agent;
-use crate::gossip::{FaultyMember, GossipCluster, Member, NodeFault};
+use crate::gossip::{FAULT, FaultyMember, GossipCluster, Member};
 use crate::kubernetes::repository;
 use crate::process::{run, tracer};
 use crate::prometheus::{Prometheus, Sample};
@@ -215,14 +215,14 @@ pub fn play(timeline: &mut Timeline) {
     );
     let scene = SickNode::start();
     timeline.watch_cluster(&scene.prometheus.url());
-    let sick = begin_fault(timeline, &scene, NodeFault::Paused);
+    let sick = begin_fault(timeline, &scene);
     end_fault(timeline, sick);
     scene.story(timeline);
     timeline.linger();
 }
 
 /// All are well; [`SICK`] gets sick; tracer names it, and nobody else.
-pub fn begin_fault(timeline: &mut Timeline, scene: &SickNode, fault: NodeFault) -> FaultyMember {
+pub fn begin_fault(timeline: &mut Timeline, scene: &SickNode) -> FaultyMember {
     let gossip = &scene.gossip;
     eventually(SOON, || {
         let nodes = scene.nodes();
@@ -235,9 +235,9 @@ pub fn begin_fault(timeline: &mut Timeline, scene: &SickNode, fault: NodeFault) 
         Stage::Step,
         format!("{NODES} nodes gossip, each with an agent; none is odd"),
     );
-    let sick = gossip.disturb(SICK, fault);
+    let sick = gossip.disturb(SICK);
     let onset = Instant::now();
-    timeline.at(onset, Stage::Onset, format!("{SICK} {}", fault.text()));
+    timeline.at(onset, Stage::Onset, format!("{SICK} {FAULT}"));
     let mut suspected = false;
     let named = loop {
         check_interrupt();

@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 PROTOCOL, HOST, PORT = sys.argv[1], sys.argv[2], int(sys.argv[3])
 # The libraries' words for each outcome. The first match counts.
 ERRORS = {
-    "goaway": ["too many pings", "too_many_pings"],
     "given_up": ["timeout", "timed out", "deadline_exceeded"],
     "reset": ["reset by peer"],
     "closed": ["closed", "eof detected"],
@@ -94,18 +93,6 @@ class ShortHttp2(Tcp):
         assert self.read_until(self.HEADERS)[0] == 0x88, "the status is not 200"
 
 
-class Smtp(Tcp):
-    def __init__(self):
-        import smtplib
-
-        self.link = smtplib.SMTP(local_hostname="client.test")
-
-    def ask(self, command, timeout):
-        self.link.timeout = timeout
-        self.link.connect(HOST, PORT)
-        self.link.docmd(command)
-
-
 class Redis:
     def __init__(self):
         import redis
@@ -152,17 +139,11 @@ class Grpc(Tcp):
         target = f"ipv6:[{HOST}]:{PORT}" if ":" in HOST else f"ipv4:{HOST}:{PORT}"
         # Otherwise all channels share one connection.
         options = [("grpc.use_local_subchannel_pool", 1)]
-        if PROTOCOL == "grpc-pings":
-            options += [("grpc.keepalive_time_ms", 100), ("grpc.http2.max_pings_without_data", 0)]
         self.link = grpc.insecure_channel(target, options)
         grpc.channel_ready_future(self.link).result(60)
 
     def ask(self, request, timeout):
         method = self.link.unary_unary("/Shop/Call")
-        if PROTOCOL == "grpc-deadline":
-            # The server learns the deadline. If its timer fires first, it answers with an error.
-            method(request.encode(), timeout)
-            return
         answer = method.future(request.encode())
         try:
             answer.result(timeout)
@@ -170,7 +151,7 @@ class Grpc(Tcp):
             answer.cancel()
 
 
-CONNECTIONS = {"tcp": Tcp, "h2": ShortHttp2, "smtp": Smtp, "redis": Redis, "postgres": Postgres, "grpc": Grpc}
+CONNECTIONS = {"tcp": Tcp, "h2": ShortHttp2, "redis": Redis, "postgres": Postgres, "grpc": Grpc}
 Connection = CONNECTIONS.get(PROTOCOL.split("-")[0], Http)
 
 

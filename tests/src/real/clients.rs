@@ -20,8 +20,7 @@ fn timeout(outcome: &str) -> u64 {
 pub struct Client(Program);
 
 impl Client {
-    /// Protocols: `tcp`, `http`, `TLSv1_2`, `TLSv1_3`, `h2-short`, `smtp`, `redis`, `postgres`, `postgres-tls`, `grpc`,
-    /// `grpc-deadline`, `grpc-pings`.
+    /// Protocols: `tcp`, `http`, `TLSv1_2`, `TLSv1_3`, `h2-short`, `redis`, `postgres`, `postgres-tls`, `grpc`.
     pub fn start(host: &Host, protocol: &str, to: SocketAddr) -> Self {
         let (address, port) = (to.ip(), to.port());
         let script = format!("exec python3 -u client.py {protocol} {address} {port}");

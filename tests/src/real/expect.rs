@@ -60,22 +60,3 @@ pub fn found(agent: &Agent, pairs: &[(&Host, &Host)]) {
     };
     await_no_faults(agent, || pairs.iter().filter_map(fault).collect());
 }
-
-/// Keeps asking about these pods for some seconds, and expects the right state each time.
-pub fn stay(agent: &Agent, hosts: &[Host], seconds: u64, is_right: fn(&Value) -> bool) {
-    let end = Instant::now() + Duration::from_secs(seconds);
-    let mut faults = BTreeMap::new();
-    while Instant::now() < end {
-        sleep(INTERVAL);
-        for host in hosts {
-            let verdict = agent.why(Some(&host.name));
-            if !is_right(&verdict) {
-                faults.insert(
-                    &host.name,
-                    format!("{}: {}", host.name, verdict["sentences"]),
-                );
-            }
-        }
-    }
-    report(agent, &faults.into_values().collect::<Vec<_>>());
-}

@@ -1,8 +1,5 @@
 """The servers that Debian has only as libraries. The argument is the protocol."""
 
-import os
-import resource
-import socket
 import sys
 import time
 
@@ -26,25 +23,6 @@ def serve_grpc():
     server.wait_for_termination(300)
 
 
-def serve_smtp():
-    """Greets first. It never closes a connection, and has files for four."""
-    # Files that it has inherited, such as a profiler's, would count against the limit.
-    os.closerange(3, 1024)
-    listener = socket.create_server(("::", 25), family=socket.AF_INET6, dualstack_ipv6=True)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (listener.fileno() + 5,) * 2)
-    print("listening")
-    leaked = []
-    for _ in range(600):
-        try:
-            leaked.append(listener.accept()[0])
-            leaked[-1].sendall(b"220 mail.test ESMTP\r\n")
-            leaked[-1].recv(100)
-            leaked[-1].sendall(b"250 2.0.0 OK\r\n")
-        except OSError as error:
-            print(error)
-            time.sleep(0.5)
-
-
 def serve_https():
     import http.server
     import socketserver
@@ -61,4 +39,4 @@ def serve_https():
     print("listening")
 
 
-{"grpc": serve_grpc, "https": serve_https, "smtp": serve_smtp}[sys.argv[1]]()
+{"grpc": serve_grpc, "https": serve_https}[sys.argv[1]]()

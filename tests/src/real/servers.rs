@@ -24,15 +24,6 @@ pub fn nginx(host: &Host, backend: &Host) -> Program {
     listening(host, 443, Program::start(host, "root", &files, &script))
 }
 
-/// A proxy on port 80, with more options for its backend.
-pub fn haproxy(host: &Host, backend: &Host, options: &str) -> Program {
-    let server = format!("{} {options}", backend.at(80));
-    let settings = include_str!("haproxy.cfg").replace("BACKEND", &server);
-    let script = "exec haproxy -db -f haproxy.cfg";
-    let program = Program::start(host, "root", &[("haproxy.cfg", &settings)], script);
-    listening(host, 80, program)
-}
-
 /// On port 6379. It logs each connection.
 pub fn redis(host: &Host) -> Program {
     let script = "exec redis-server --protected-mode no --save '' --loglevel verbose";
@@ -60,7 +51,7 @@ pub fn mariadb(host: &Host) -> Program {
     listening(host, 3306, Program::start(host, "nobody", &[], script))
 }
 
-/// A server of `server.py`: `grpc` on port 50051, `https` on port 8000 and with client certificates on 8001, or `smtp` on port 25.
+/// A server of `server.py`: `grpc` on port 50051, or `https` on port 8000 and with client certificates on 8001.
 pub fn python(host: &Host, protocol: &str) -> Program {
     let script = format!("{CERTIFICATE}; exec python3 -u server.py {protocol}");
     let files = [("server.py", include_str!("server.py"))];

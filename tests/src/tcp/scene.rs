@@ -145,11 +145,6 @@ impl Scene {
         hidden.contains(&attempt.source.port())
     }
 
-    /// All such attempts from this address. Pods of tests that run at the same time may have the same one.
-    pub fn unseen_ends(&self, source: IpAddr) -> u64 {
-        self.unseen.ends_of_attempts(source)
-    }
-
     /// Packets that the node dropped without a word.
     pub fn dropped(&self) -> u64 {
         self.rules.hits()

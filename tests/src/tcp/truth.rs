@@ -83,11 +83,6 @@ pub fn compare_seen(
     })
 }
 
-/// One pod's counter, 0 without a series.
-pub fn of_pod(metrics: &Metrics, name: &str, pod: [(&str, &str); 2]) -> u64 {
-    metrics.count(name, &pod)
-}
-
 /// One pod's failed attempts to a dead destination; `None` where it is not shown.
 pub fn dead_of(metrics: &Metrics, pod: [(&str, &str); 2], destination: &str) -> Option<u64> {
     let labels = [&pod[..], &[("destination", destination)]].concat();

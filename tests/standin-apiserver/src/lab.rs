@@ -45,11 +45,6 @@ impl StandinApiserver {
         self.apply_pod_with(name, uid, &[address], json!({}));
     }
 
-    /// Like [`Self::apply_pod`], with several addresses.
-    pub fn apply_dual_pod(&self, name: &str, uid: &str, addresses: &[&str]) {
-        self.apply_pod_with(name, uid, addresses, json!({}));
-    }
-
     /// Like [`Self::apply_pod`], for a pod on the host's network, with the node's address.
     pub fn apply_host_pod(&self, name: &str, uid: &str) {
         let spec = json!({"hostNetwork": true});

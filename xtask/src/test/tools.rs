@@ -46,10 +46,6 @@ const TOOLS: &[Tool] = &[
         package: "bind9-dnsutils",
     },
     Tool {
-        program: "dnsperf",
-        package: "dnsperf",
-    },
-    Tool {
         program: "musl-gcc",
         package: "musl-tools",
     },

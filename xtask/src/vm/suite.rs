@@ -157,7 +157,7 @@ mod tests {
 
     const SUITE: &[&str] = &[
         "gc::forced",
-        "image::an_image_overflows",
+        "rules::a_table_overflows",
         "neigh::ipv4_overflows",
         "neigh::ipv6_overflows",
     ];
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(chosen(&["gc"]), ["gc::forced"]);
         assert_eq!(chosen(&["overflows"]), SUITE[2..]);
         assert_eq!(chosen(&["ipv4", "gc"]), [SUITE[0], SUITE[2]]);
-        assert_eq!(chosen(&["image"]), ["image::an_image_overflows"]);
+        assert_eq!(chosen(&["rules"]), ["rules::a_table_overflows"]);
         assert_eq!(chosen(&[""]), [SUITE[0], SUITE[2], SUITE[3]]);
         assert!(chosen(&["nothing"]).is_empty());
     }

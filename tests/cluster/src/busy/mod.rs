@@ -1,5 +1,5 @@
 //! Independent faults and healthy workloads at the same time, on nodes with many conntrack entries and a flood of events.
-//! `docs/dev/score.md` is the manual.
+//! `docs/dev/grids.md` is the manual.
 
 pub mod cell;
 mod grade;

@@ -1,5 +1,5 @@
 //! The grid of ends: plain faults of a server, on routes that differ in who calls, what is called and who serves.
-//! `cargo xtask score ends` draws a sample, and a scene plays a few cells. `docs/dev/score.md` is the manual.
+//! `cargo xtask score ends` draws a sample. `docs/dev/grids.md` is the manual.
 
 pub mod cell;
 mod fault;

@@ -113,8 +113,7 @@ fn first_panel(namespace: &str) -> String {
     let variables: Vec<_> = variables
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
-    let mut queries = dashboard::queries(&dashboard::read(), &variables);
-    queries.remove(0).expr
+    dashboard::first_query(&dashboard::read(), &variables)
 }
 
 fn start_faults(scene: &Scene) -> Result<()> {

@@ -1,12 +1,10 @@
 //! A node with pods on its bridge and pods on links of their own, and an uplink into nothing.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::process::Command;
 use std::sync::Arc;
 
 use crate::incident::overflow::busy_node::{BRIDGE, NODE, Resident};
 use crate::netns::Netns;
-use crate::process::check;
 
 /// The node; its pods are with whoever added them.
 #[derive(Debug)]
@@ -95,26 +93,6 @@ impl PodNode {
         ));
         pod.listed.ips = vec![address];
         pod
-    }
-
-    /// From now on the node's bridge forwards nothing from the pod and nothing to it; nobody is told.
-    pub fn cut_off(&self, pod: &Resident) {
-        let link = link(pod);
-        self.nft(&format!(
-            "add table bridge cut; \
-             add chain bridge cut forward {{ type filter hook forward priority 0; }}; \
-             add rule bridge cut forward iifname {link} drop; \
-             add rule bridge cut forward oifname {link} drop"
-        ));
-    }
-
-    /// That ends.
-    pub fn reconnect(&self) {
-        self.nft("delete table bridge cut");
-    }
-
-    fn nft(&self, commands: &str) {
-        self.node.run(|| check(Command::new("nft").arg(commands)));
     }
 }
 

@@ -160,11 +160,6 @@ impl Callers {
     pub fn seen(&self) -> Seen {
         self.shared.seen().clone()
     }
-
-    /// When the kernel refused a client's query first.
-    pub fn first_refused(&self) -> Option<Instant> {
-        self.shared.seen().first_refused
-    }
 }
 
 impl Shared {
