@@ -49,9 +49,14 @@ pub fn names() -> Vec<String> {
     names
 }
 
+/// The file of one of the [`names`].
+pub fn path(name: &str) -> PathBuf {
+    folder().join(format!("{name}.recording"))
+}
+
 /// The snapshot and the lines of the events, as text.
 pub fn text(name: &str) -> (String, String) {
-    let text = fs::read_to_string(folder().join(format!("{name}.recording"))).unwrap();
+    let text = fs::read_to_string(path(name)).unwrap();
     let mut parts = text.splitn(3, '\n').skip(1).map(str::to_owned);
     (parts.next().unwrap(), parts.next().unwrap_or_default())
 }

@@ -105,7 +105,7 @@ fn is_independent(finding: &Value, answers: &Answers) -> bool {
 
 #[test]
 fn the_faults_of_another_recording_change_no_cause_pod_start_or_count() {
-    let donor = case("busy-namespace").observations[0].observation;
+    let donor = &case("busy-namespace").observations[0].observation;
     check_verdicts(|answers, alone| {
         let own = findings(alone)
             .iter()

@@ -1,6 +1,6 @@
 //! What the history makes of each recording, compared with the verdict on it.
 
-use std::{collections::BTreeSet, fs, path::Path, sync::LazyLock};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use serde_json::Value;
 use tracer_collector::export::findings::OpenFinding;
@@ -34,10 +34,22 @@ struct Replay {
 /// What an agent has: its history, the findings of its metrics, and the observations that it has kept.
 type Watched = (FindingHistory, Vec<OpenFinding>, Vec<PastObservation>);
 
-static ALL: LazyLock<Vec<Replay>> = LazyLock::new(|| {
-    let all = recordings::all();
-    all.iter().map(|(_, path)| replay(path)).collect()
-});
+fn all() -> impl Iterator<Item = Replay> {
+    recordings::all().into_iter().map(|(_, path)| replay(&path))
+}
+
+/// The first recording whose file's name begins so.
+fn named(start: &str) -> Replay {
+    let mut paths = recordings::all().into_iter().map(|(_, path)| path);
+    let is_named = |path: &Path| {
+        path.file_name()
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .starts_with(start)
+    };
+    replay(&paths.find(|path| is_named(path)).expect(start))
+}
 
 fn replay(path: &Path) -> Replay {
     let name = path.file_name().unwrap().to_str().unwrap().to_owned();
@@ -183,7 +195,7 @@ impl Replay {
 #[test]
 fn the_metric_of_a_finding_has_a_pod_if_its_headline_has() {
     let (mut wrong, mut causes) = (Vec::new(), BTreeSet::new());
-    for replay in &*ALL {
+    for replay in all() {
         let pods = replay.pods();
         for of in replay.histories.iter().flat_map(|(_, shown, _)| shown) {
             let words: Vec<&str> = of.headline.split([' ', ',', ':', '\'']).collect();
@@ -246,7 +258,7 @@ fn both_ends_of_a_fault_have_the_same_subject() {
         ),
     ] {
         let file = format!("{name}.recording");
-        let replay = ALL.iter().find(|of| of.name.starts_with(&file)).unwrap();
+        let replay = named(&file);
         let mut found = BTreeSet::new();
         for (history, shown, _) in &replay.histories {
             let own = shown
@@ -267,7 +279,7 @@ fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
         "nika-dns_port_blocked",
         "nika-k8s_coredns_isolated",
     ] {
-        let replay = ALL.iter().find(|of| of.name.starts_with(name)).unwrap();
+        let replay = named(name);
         let (live, stories) = (
             replay.answers.verdict().unwrap().findings.remove(0),
             replay.stories(),
@@ -300,7 +312,7 @@ fn the_chains_of_a_verdict_are_the_stories_of_its_time() {
         "changed-policy",
         "connection-stays-silent",
     ] {
-        let replay = ALL.iter().find(|of| of.name.starts_with(name)).unwrap();
+        let replay = named(name);
         let (live, mut bare) = (replay.answers.verdict().unwrap().findings, replay.clone());
         let histories = bare.histories.iter_mut().map(|(history, ..)| history);
         let entries = histories.flat_map(|of| of.entries.iter_mut().chain(&mut of.open));
@@ -327,11 +339,7 @@ fn the_chains_of_a_verdict_are_the_stories_of_its_time() {
 /// The agent of the server's node has read the policy, and that of the client's node only the Service.
 #[test]
 fn a_story_names_the_policy_that_the_verdict_names() {
-    let mut replay = ALL
-        .iter()
-        .find(|of| of.name.starts_with("changed-policy"))
-        .unwrap()
-        .clone();
+    let mut replay = named("changed-policy");
     let live = replay.answers.verdict().unwrap().findings.remove(0).changed;
     let mut changes = replay.answers.directory.changes.iter();
     let mut policy = changes
@@ -363,8 +371,8 @@ fn a_story_names_the_policy_that_the_verdict_names() {
 fn a_new_fault_has_the_count_of_its_verdict_and_none_of_an_earlier_one() {
     let mut compared = 0;
     for name in recordings::names() {
-        let replay = ALL.iter().find(|of| of.name == format!("{name}.recording"));
-        let mut node = replay.unwrap().answers.observations[0].clone();
+        let replay = replay(&recordings::path(&name));
+        let mut node = replay.answers.observations[0].clone();
         let (snapshot, failures) = recordings::load(&name);
         let now = *snapshot.time;
         for episode in &mut node.observation.snapshot.total.episodes {
@@ -399,10 +407,7 @@ fn a_new_fault_has_the_count_of_its_verdict_and_none_of_an_earlier_one() {
 
 #[test]
 fn the_log_of_changes_shows_a_recreated_service_or_server() {
-    let replay = ALL
-        .iter()
-        .find(|of| of.name.starts_with("changed-policy"))
-        .unwrap();
+    let replay = named("changed-policy");
     let service = Object::Service {
         service: "s101/db".into(),
     };
@@ -451,7 +456,7 @@ fn the_log_of_changes_shows_a_recreated_service_or_server() {
 fn stories_have_the_first_cause_of_the_verdict_except_in_these_recordings() {
     let (mut lines, mut compared, mut same) = (BTreeSet::new(), 0, [0; 2]);
     let mut lasting = 0;
-    for replay in ALL.iter().filter(|of| of.answers.observations.len() > 1) {
+    for replay in all().filter(|of| of.answers.observations.len() > 1) {
         let findings = replay.answers.verdict().unwrap().findings;
         let Some(live) = findings.first() else {
             continue;
