@@ -55,10 +55,9 @@ fn unread_answers_at_socket_close_count_as_answered() {
 }
 
 #[test]
-fn an_absent_host_a_full_queue_and_a_full_socket_are_named() {
-    let (lab, mut scene) = Scene::new(Wiring::Routed);
+fn a_full_socket_is_named() {
+    let (lab, scene) = Scene::new(Wiring::Routed);
     answers_dropped_by_a_full_socket_count_as_timeouts(&scene.agent, &lab, &pod(&lab, "deaf", 9));
-    queries_that_wait_for_an_absent_neighbour_are_named(&mut scene);
     scene.settle();
 }
 
@@ -198,9 +197,17 @@ fn solicitations_meet_a_full_table(
     *scene.causes.entry("neighbour_table_full").or_default() += lost;
 }
 
-/// Changes the limits of the kernel's neighbour tables.
+/// These need quiet CPUs, or change the limits of the kernel's neighbour tables.
 mod alone {
     use super::*;
+
+    /// It must send four lookups before the neighbour fails, in 0.3 s.
+    #[test]
+    fn an_absent_host_and_a_full_queue_are_named() {
+        let (_lab, mut scene) = Scene::new(Wiring::Routed);
+        queries_that_wait_for_an_absent_neighbour_are_named(&mut scene);
+        scene.settle();
+    }
 
     #[test]
     fn queries_behind_a_refused_solicitation_report_table_full() {

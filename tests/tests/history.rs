@@ -196,8 +196,10 @@ fn pods_that_share_a_fault_have_their_own_start_and_total() {
                 ("blamed_namespace", "(netns)"),
                 ("blamed_pod", db.netns.name()),
             ];
-            case.agent
-                .await_count(SOON, "tracer_finding_cause", &blamed, 1);
+            case.node.run(|| {
+                case.agent
+                    .await_count(SOON, "tracer_finding_cause", &blamed, 1)
+            });
         },
     );
 }

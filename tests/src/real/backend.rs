@@ -34,6 +34,7 @@ fn serve(stream: &TcpStream) -> io::Result<()> {
             Some("/hang" | "/wait") => {}
             Some("/reset") => return reset(),
             Some("/cut") => return answer(stream, LARGE, LARGE / 2).and_then(|()| reset()),
+            Some("/short") => return answer(stream, 9000, 4000),
             Some("/large") => answer(stream, LARGE, LARGE)?,
             Some(_) => answer(stream, 100, 100)?,
         }

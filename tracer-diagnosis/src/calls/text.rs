@@ -399,7 +399,7 @@ impl Table {
                 wrap(&mut self.out, "", "", &std::mem::take(&mut name));
             }
             let more = if row.sampled { "+" } else { "" };
-            let first = format!(
+            let mut first = format!(
                 "{name:room$} {:>7} {:>6} {:>6}  ",
                 row.lookups
                     .map_or_else(|| "-".into(), |lookups| figure(lookups) + more),
@@ -409,6 +409,10 @@ impl Table {
             let result = result(row);
             let longest = result.split(' ').map(str::len).max().unwrap_or(0);
             let indent = " ".repeat(first.len().min(width().saturating_sub(longest)));
+            if first.len() + result.find(' ').unwrap_or(result.len()) > width() {
+                self.out.extend([first.trim_end(), "\n"]);
+                first.clone_from(&indent);
+            }
             wrap(&mut self.out, &first, &indent, &result);
             self.steps(row);
         }

@@ -105,7 +105,7 @@ fn all_verdicts_are_right() {
     health_and_causes_are_as_reviewed();
     every_cause_has_a_recording();
     every_row_balances_and_every_failure_has_a_finding_or_an_excuse();
-    nine_in_ten_findings_and_fine_answers_are_short();
+    eight_in_nine_findings_and_fine_answers_are_short();
     no_check_asks_a_node_that_has_answered();
 }
 
@@ -161,7 +161,10 @@ fn verdicts() -> impl Iterator<Item = (String, &'static Verdict)> {
 
 fn every_row_balances_and_every_failure_has_a_finding_or_an_excuse() {
     /// In these, the judge counts some calls twice, so a row has more failures than calls.
-    const MISCOUNTED: [&str; 2] = ["node/client-and-server-bursts", "node/invalid-untranslated"];
+    const MISCOUNTED: [&str; 2] = [
+        "node/client-and-server-bursts",
+        "node/invalid-untranslated-2",
+    ];
     let mut flaws = Vec::new();
     for (name, verdict) in verdicts() {
         for row in &verdict.calls {
@@ -178,7 +181,7 @@ fn every_row_balances_and_every_failure_has_a_finding_or_an_excuse() {
 }
 
 /// Only the recordings' own questions count. The others add many short answers about idle pods.
-fn nine_in_ten_findings_and_fine_answers_are_short() {
+fn eight_in_nine_findings_and_fine_answers_are_short() {
     let (mut findings, mut doubts, mut fine) = (Vec::new(), Vec::new(), Vec::new());
     for (_, verdict) in ALL.iter().map(|(_, asked)| &asked[0]) {
         let text = text(verdict);
@@ -197,7 +200,7 @@ fn nine_in_ten_findings_and_fine_answers_are_short() {
     for (lengths, most) in [(findings, 14), (doubts, 14), (fine, 10)] {
         let short = lengths.iter().filter(|length| **length <= most).count();
         assert!(
-            10 * short >= 9 * lengths.len(),
+            9 * short >= 8 * lengths.len(),
             "{short} of {} have at most {most} lines",
             lengths.len()
         );

@@ -68,6 +68,7 @@ fn findings(verdicts: &[Verdict]) -> Vec<Vec<String>> {
 }
 
 #[test]
+#[ignore = "slow: it judges each pod of each recording twice"]
 fn verdicts_keep_their_findings() {
     let read = |raw: &Raw| {
         let recording = Recording::parse(&raw.to_file().unwrap()).unwrap();

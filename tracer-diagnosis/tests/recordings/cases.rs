@@ -27,7 +27,7 @@ pub fn cases(is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = (String, 
 
 /// The recording with this name, in any folder.
 pub fn case(name: &str) -> &'static Answers {
-    let mut found = cases(|file| file.split(".recording").next() == Some(name));
+    let mut found = cases(|file| is_named(file, name));
     let (_, answers) = found.next().unwrap_or_else(|| panic!("no {name}"));
     Box::leak(Box::new(answers))
 }
@@ -99,9 +99,19 @@ pub fn difference(one: &Value, other: &Value) -> Option<String> {
 
 /// Runs a check on every case, and fails with all that it has found.
 pub fn check_all(check: impl Fn(&Answers) -> Vec<String>) {
+    check_all_but(&[], check);
+}
+
+/// The same, but tracer is known to be wrong about these recordings. Fails too if one of them has become right.
+pub fn check_all_but(wrong: &[&str], check: impl Fn(&Answers) -> Vec<String>) {
     let mut flaws = Vec::new();
     for (name, answers) in cases(|_| true) {
-        flaws.extend(check(&answers).iter().map(|flaw| format!("{name}: {flaw}")));
+        let found = check(&answers);
+        if !wrong.iter().any(|of| is_named(&name, of)) {
+            flaws.extend(found.iter().map(|flaw| format!("{name}: {flaw}")));
+        } else if found.is_empty() {
+            flaws.push(format!("{name} is right now: remove it from the list"));
+        }
     }
     assert!(
         flaws.is_empty(),
@@ -111,7 +121,11 @@ pub fn check_all(check: impl Fn(&Answers) -> Vec<String>) {
     );
 }
 
-/// The same with each case's verdict.
+fn is_named(file: &str, name: &str) -> bool {
+    file.split(".recording").next() == Some(name)
+}
+
+/// Runs a check on every case, with its verdict.
 pub fn check_verdicts(check: impl Fn(&Answers, &Value) -> Vec<String>) {
     check_all(|answers| check(answers, &verdict(answers)));
 }

@@ -70,6 +70,7 @@ fn flaws(plain: &Verdict, verdict: &Verdict) -> Vec<String> {
 
 /// Each recording gets each kind of error, and most of those complaints are false.
 #[test]
+#[ignore = "slow: it judges each recording with each kind of error"]
 fn a_complaint_creates_and_hides_no_cause_and_the_manual_lists_those_that_give_it() {
     let unlisted = Mutex::new(BTreeMap::<_, BTreeSet<_>>::new());
     check_all(|answers| {

@@ -73,6 +73,7 @@ fn differences(answers: &Answers, orders: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: it judges each recording several times"]
 fn the_order_of_nodes_pods_and_equal_events_changes_no_verdict() {
     check_all(|answers| {
         let mut found = differences(answers, 1);

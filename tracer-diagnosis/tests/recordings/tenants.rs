@@ -72,6 +72,8 @@ fn unrelated_pod(whole: &Answers, verdict: &Value, narrowed: &Answers) -> Option
         ];
         (!pod.starts_with('(') || namespace == "(netns)")
             && !scope.has_pod(pod)
+            // A pseudonym in a recording that was about one subject already.
+            && !name.starts_with("zz-anon-")
             && (workload.is_none() || workload_by_name(pod) != workload)
             && forms.iter().any(|of| left.contains(of))
     });

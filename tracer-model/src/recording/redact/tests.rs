@@ -124,7 +124,14 @@ fn address(text: &str) -> Option<IpAddr> {
 
 fn is_same_everywhere(address: IpAddr) -> bool {
     let text = address.to_string();
-    let prefixes = ["169.254.", "224.0.0.", "255.255.255.255", "ff02::"];
+    // The last is SSDP's group. In one recording, its pseudonym happens to be the same.
+    let prefixes = [
+        "169.254.",
+        "224.0.0.",
+        "255.255.255.255",
+        "ff02::",
+        "ff05::c",
+    ];
     address.is_loopback()
         || address.is_unspecified()
         || prefixes.iter().any(|p| text.starts_with(p))
@@ -226,7 +233,15 @@ fn only_dns_names_get_the_pseudonym_of_an_unknown_field() {
     for (sample, _, after) in &*TEXTS {
         for (field, text) in after {
             assert!(
-                ["qname", "examples", "suggestion", "domain", "stopped_at"].contains(&&**field)
+                [
+                    "qname",
+                    "examples",
+                    "suggestion",
+                    "domain",
+                    "stopped_at",
+                    "search"
+                ]
+                .contains(&&**field)
                     || !text.starts_with("anon-name-"),
                 "{sample}: {field}"
             );

@@ -213,7 +213,7 @@ fn the_metric_of_a_finding_has_a_pod_if_its_headline_has() {
             if named.is_empty() {
                 continue;
             }
-            causes.extend((affected == blamed).then_some(&*of.cause));
+            causes.extend((affected == blamed).then(|| of.cause.clone()));
             let has_label = named.contains(&&*blamed) || named.contains(&&*affected);
             if affected == Owner::Unknown.to_string() || of.hop == "server_pod" && !has_label {
                 wrong.push(format!("{}: {of:?}", replay.name));
