@@ -198,7 +198,7 @@ fn pods_that_share_a_fault_have_their_own_start_and_total() {
             ];
             case.node.run(|| {
                 case.agent
-                    .await_count(SOON, "tracer_finding_cause", &blamed, 1)
+                    .await_count(SOON, "tracer_finding_cause", &blamed, 1);
             });
         },
     );

@@ -213,10 +213,10 @@ fn sightings_equal_the_captures_through_a_bridge_nat_and_a_tunnel() {
         });
         let is_delivered =
             |way: &Value| items(&way["sightings"]).any(|at| at["point"] == "delivered");
-        let is_reply = |way: &Value| way["kind"] == "segments" && way["direction"] == "reply";
+        let is_reply = |way: &Value| way["kind"] != "lookups" && way["direction"] == "reply";
         for way in items(&trace["ways"]) {
             // On a slow machine, the server's FIN or a repeated answer comes after the client has closed. The kernel runs no
-            // program for a time-wait entry.
+            // program for a time-wait entry. It also drops the answer to a repeated SYN.
             let has_arrived = items(&way["sightings"])
                 .any(|at| at["point"] == "in" && at["pod"] == web.name.as_str());
             assert!(
@@ -226,10 +226,13 @@ fn sightings_equal_the_captures_through_a_bridge_nat_and_a_tunnel() {
                 "this is not delivered: {way:#}\nin {trace:#}"
             );
         }
-        assert!(
-            items(&trace["ways"]).any(|way| is_reply(way) && is_delivered(way)),
-            "{trace:#}"
-        );
+        for kind in ["connects", "segments"] {
+            let mut ways = items(&trace["ways"]).filter(|way| way["kind"] == kind);
+            assert!(
+                ways.any(|way| is_reply(way) && is_delivered(way)),
+                "{trace:#}"
+            );
+        }
 
         // Neither names nor sequence numbers leave the agent, and each trace has hashes of its own.
         let ids = |trace: &Value| -> BTreeSet<String> {

@@ -142,6 +142,8 @@ impl Snapshot {
         };
         self.had_calls
             || [Signal::Dns, Signal::Connect].into_iter().any(has_attempts)
+            || total.dns.served.iter().any(|(_, count)| *count > 0)
+            || self.connects_by_server.iter().flatten().next().is_some()
             || self.flows.iter().flatten().next().is_some()
             || self.datagrams.iter().flatten().next().is_some()
             || self.lookups_by_server.iter().flatten().next().is_some()

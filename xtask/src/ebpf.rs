@@ -71,6 +71,13 @@ pub fn sha256() -> Result<String> {
     sh::sha256(&disk::read(object())?)
 }
 
+/// The same, unless this binary holds another object.
+pub fn sha256_if_in(binary: &Path) -> Result<Option<String>> {
+    let object = disk::read(object())?;
+    let found = memchr::memmem::find(&disk::read(binary)?, &object);
+    found.map(|_| sh::sha256(&object)).transpose()
+}
+
 /// Fails if the committed object is not what its sources make. The user's cache remembers a success, so this compiles only
 /// after the sources, the object or the toolchain have changed.
 pub fn verify_committed() -> Result<()> {

@@ -19,9 +19,6 @@ use clap::{ArgAction, Args, builder::FalseyValueParser};
 
 use crate::{arch::Arch, build, cluster, ebpf, setup, sh, verdicts, vm};
 
-/// The tests that need root and a fit kernel, as a filterset of nextest.
-const LIVE: &str = "package(tests) | binary_id(cluster-tests::scenes)";
-
 /// What `cargo xtask test` takes.
 #[derive(Args)]
 pub struct Options {
@@ -59,7 +56,7 @@ pub fn run(options: &Options) -> Result<()> {
             "the cluster cannot run on this kernel ({why}), and with CI set it has to"
         );
         sh::step(format!(
-            "end-to-end tests cannot run on this kernel ({why}): virtual machines run them, and the cluster is left out"
+            "live tests cannot run on this kernel ({why}). Without a filter, virtual machines run the most important; `cargo xtask vm -- FILTER` runs others"
         ));
     }
     if options.is_complete() {
@@ -70,17 +67,14 @@ pub fn run(options: &Options) -> Result<()> {
             setup::lints::ensure().and_then(|()| lints::format())
         })?;
     }
-    let in_machines = match (&unfit, &options.filters[..]) {
-        (Some(_), _) if options.is_complete() => Some(vm::Tests::Product),
-        (Some(_), filters @ [_, ..]) => Some(vm::Tests::Named(filters)),
-        _ => None,
-    };
-    let core = (options.all && options.is_complete()).then_some(vm::Tests::Core);
-    let in_machines = Vec::from_iter(core.into_iter().chain(in_machines));
+    let core = options.all.then_some(vm::Tests::Core);
+    let product = unfit.is_some().then_some(vm::Tests::Product);
+    let in_machines = core.into_iter().chain(product);
+    let in_machines = Vec::from_iter(in_machines.filter(|_| options.is_complete()));
     let machines = thread::scope(|scope| {
         let built = scope.spawn(|| stage("build", || build_all(options)));
         let machines = stage("setup", || {
-            install(unfit.is_none())?;
+            install(options, unfit.is_none())?;
             let is_needed = !in_machines.is_empty();
             (is_needed.then(|| vm::Kernels::ensure(Arch::HOST, &[]))).transpose()
         });
@@ -99,13 +93,19 @@ pub fn run(options: &Options) -> Result<()> {
     if options.all {
         arguments.push("--run-ignored=all".to_owned());
     }
-    if unfit.is_some() {
-        arguments.extend([format!("-Enot ({LIVE})"), "--no-tests=pass".to_owned()]);
-    }
-    let on_host = stage("tests", || nextest::run(&arguments));
+    let profile = if unfit.is_some() {
+        "no-root"
+    } else {
+        "default"
+    };
+    let on_host = stage("tests", || nextest::run(profile, &arguments));
     for (machines, tests) in machines.iter().cycle().zip(in_machines) {
         let tested = build::tested_binary(Arch::HOST);
         stage("virtual machines", || machines.test(tests, &tested))?;
+    }
+    if options.is_complete() {
+        // A kernel that this host cannot get was left out.
+        vm::passed::require()?;
     }
     on_host
 }
@@ -123,19 +123,26 @@ fn build_all(options: &Options) -> Result<()> {
 }
 
 /// Downloads everything now. Later, an agent under test would count the downloads' lookups and connections.
-fn install(is_kernel_fit: bool) -> Result<()> {
+fn install(options: &Options, is_kernel_fit: bool) -> Result<()> {
     nextest::ensure()?;
     sh::quietly(sh::cargo().args(["fetch", "--target", "host-tuple"]))?;
     if !is_kernel_fit {
         return Ok(());
     }
     tools::for_host()?;
-    if let Some(why) = cluster::prepare()? {
+    // With filters, the cluster downloads what its scenes need.
+    if options.is_complete()
+        && let Some(why) = cluster::prepare()?
+    {
         // Without CI, the scenes report themselves as skipped.
         ensure!(env::var_os("CI").is_none(), "{why}");
         sh::step(why);
     }
-    verdicts::base::ensure_released()
+    let mut words = options.filters.iter().chain(&options.nextest);
+    if options.is_complete() || words.any(|word| word.contains("upgrade")) {
+        verdicts::base::ensure_released()?;
+    }
+    Ok(())
 }
 
 fn stage<T>(name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {

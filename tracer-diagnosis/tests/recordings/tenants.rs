@@ -107,13 +107,16 @@ fn falsely_fine(whole: &Answers, narrowed: &Answers) -> Option<String> {
 
 /// What the recording about this subject has lost, or should not have.
 fn flaws(whole: &Answers, expected: &Value) -> Vec<String> {
-    let narrowed = whole.narrowed().unwrap();
+    let subject = whole.scope.only_pod().unwrap_or(&whole.subject);
+    let narrowed = match whole.narrowed() {
+        Ok(narrowed) => narrowed,
+        Err(error) => return vec![format!("{subject}: {error}")],
+    };
     let flaw = difference(expected, &verdict(&narrowed));
     let flaws = flaw
         .into_iter()
         .chain(unrelated_pod(whole, expected, &narrowed))
         .chain(falsely_fine(whole, &narrowed));
-    let subject = whole.scope.only_pod().unwrap_or(&whole.subject);
     flaws.map(|flaw| format!("{subject}: {flaw}")).collect()
 }
 

@@ -73,7 +73,8 @@ impl<'a> Circle<'a> {
         for_each_text(verdict, &mut |line| {
             let is_name = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
             for word in line.split(|c| !is_name(c)) {
-                circle.add_text(word.trim_end_matches(['.', ':']));
+                // `(netns)/NAME` leaves `/NAME`.
+                circle.add_text(word.trim_start_matches('/').trim_end_matches(['.', ':']));
             }
             circle.add_text(line);
             circle.shown.extend([line, "\n"]);

@@ -32,13 +32,14 @@ pub fn ensure() -> Result<()> {
 }
 
 /// Runs the tests, and lists what they could not check on this host.
-pub fn run(arguments: &[String]) -> Result<()> {
-    let report = sh::target().join("nextest/default/junit.xml");
+pub fn run(profile: &str, arguments: &[String]) -> Result<()> {
+    let report = sh::target().join(format!("nextest/{profile}/junit.xml"));
     // An earlier run's report must not stand in for a missing one.
     let _ = fs::remove_file(&report);
     let mut nextest = command("run")?;
     nextest
         .args(build::WORKSPACE)
+        .args(["--profile", profile])
         .args(arguments)
         .env("TRACER_BIN", build::tested_binary(Arch::HOST))
         .env("KUBECTL_TRACER_BIN", build::tested_plugin())

@@ -30,7 +30,7 @@ pub fn patience() -> Result<u32> {
 }
 
 /// Runs the picked tests one after the other, as `cargo test` would on the host.
-pub fn of_tests(arch: Arch, suite: &Suite, tested: &Path) -> Result<String> {
+pub fn of_tests(arch: Arch, suite: &Suite, with_slow: bool, tested: &Path) -> Result<String> {
     let variables = [
         ("TERM", "dumb".to_owned()),
         ("TRACER_BIN", text(&path::absolute(tested)?)?),
@@ -47,6 +47,9 @@ pub fn of_tests(arch: Arch, suite: &Suite, tested: &Path) -> Result<String> {
             "{} --test-threads=1 --color=never --exact",
             quoted(&text(&suite.binary)?)
         )?;
+        if with_slow {
+            body += " --include-ignored";
+        }
         for test in tests {
             write!(body, " {}", quoted(test))?;
         }
@@ -166,7 +169,7 @@ mod tests {
     fn guest_script_is_valid_shell() {
         let tests = ["neigh::a", "neigh::b::c"];
         let suite = Suite::of(Path::new("/it's here/e2e-1"), tests);
-        let script = of_tests(Arch::HOST, &suite, Path::new("/built/tracer")).unwrap();
+        let script = of_tests(Arch::HOST, &suite, false, Path::new("/built/tracer")).unwrap();
         assert!(
             script.contains("export TRACER_BIN='/built/tracer'\n"),
             "{script}"

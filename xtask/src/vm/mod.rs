@@ -41,7 +41,7 @@ pub use self::{
 };
 use crate::{
     arch::Arch,
-    build,
+    build, ebpf,
     setup::{Tool, cross},
     sh,
 };
@@ -178,16 +178,14 @@ impl Kernels {
 
     /// Runs the tests with this binary in them; the tests are built if need be, the binary must be.
     pub fn test(&self, tests: Tests<'_>, tested: &Path) -> Result<()> {
+        // A run that renews the verifier's steps does not check them.
+        let is_proof = matches!(tests, Tests::Core) && !verified::is_renewed();
+        let object = ebpf::sha256_if_in(tested)?.filter(|_| is_proof);
         let done = run::on(&self.found, tests, tested, &self.layers);
         eprint!("{}", not_run(&self.left_out));
         done?;
-        // Another binary may hold another object, and a run that renews the verifier's steps does not check them.
-        let is_proof = matches!(tests, Tests::Core)
-            && tested == build::tested_binary(Arch::HOST)
-            && env::var_os("TRACER_BIN").is_none()
-            && !verified::is_renewed();
-        if is_proof {
-            passed::note(self.found.iter().map(|kernel| &*kernel.release))?;
+        if let Some(object) = object {
+            passed::note(object, self.found.iter().map(|kernel| &*kernel.release))?;
         }
         Ok(())
     }

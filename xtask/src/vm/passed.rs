@@ -32,9 +32,9 @@ impl Passed {
         })
     }
 
-    fn read() -> Result<Self> {
+    fn read(object: String) -> Result<Self> {
         let text = disk::read(path()).unwrap_or_default();
-        Ok(Self::parse(&String::from_utf8(text)?, ebpf::sha256()?))
+        Ok(Self::parse(&String::from_utf8(text)?, object))
     }
 
     fn missing(&self) -> Vec<&'static str> {
@@ -49,7 +49,7 @@ fn path() -> PathBuf {
 
 /// Fails unless today's object has passed on all [`KERNELS`].
 pub fn require() -> Result<()> {
-    let missing = Passed::read()?.missing();
+    let missing = Passed::read(ebpf::sha256()?)?.missing();
     ensure!(
         missing.is_empty(),
         "this eBPF object has not passed the tests on Linux {}; run `cargo xtask test --all` or `cargo xtask vm`, and commit {FILE}",
@@ -58,9 +58,9 @@ pub fn require() -> Result<()> {
     Ok(())
 }
 
-/// Notes that today's object has passed on kernels with these releases.
-pub fn note<'a>(releases: impl Iterator<Item = &'a str>) -> Result<()> {
-    let mut passed = Passed::read()?;
+/// Notes that the object with this SHA-256 has passed on kernels with these releases.
+pub fn note<'a>(object: String, releases: impl Iterator<Item = &'a str>) -> Result<()> {
+    let mut passed = Passed::read(object)?;
     for release in releases {
         let (major, rest) = release.split_once('.').context("it is no release")?;
         let minor = rest.split(|c: char| !c.is_ascii_digit()).next();

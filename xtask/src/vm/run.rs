@@ -32,7 +32,8 @@ pub fn on(kernels: &[Kernel], tests: Tests<'_>, tested: &Path, layers: &Layers) 
     for (place, kernel) in kernels.iter().enumerate() {
         let suite = suite.only(|test| tests.runs_on(test, place, kernels.len()));
         let folder = sh::target().join("vm").join(&kernel.release);
-        let script = guest::of_tests(layers.arch, &suite, tested)?;
+        let with_slow = matches!(tests, Tests::Named(_));
+        let script = guest::of_tests(layers.arch, &suite, with_slow, tested)?;
         let plan = Plan::prepare(kernel.clone(), folder, &script, layers)?;
         plans.push((plan, suite));
     }

@@ -155,6 +155,7 @@ impl Redactor {
                 | "untried" | "zones" | "patterns" | "dns_patterns",
             ) => self.names.dns_name(text),
             (_, "device" | "disabled_bridge" | "xdp_devices")
+            | ("fault", "tunnel")
             | ("owner" | "forwarding", "port") => self.names.device(text),
             ("addresses", "pods") => self.address_or_name("name", text),
             ("changes", "ranges" | "except") | ("object", "range") | ("packets", _) => {

@@ -124,13 +124,12 @@ fn address(text: &str) -> Option<IpAddr> {
 
 fn is_same_everywhere(address: IpAddr) -> bool {
     let text = address.to_string();
-    // The last is SSDP's group. In one recording, its pseudonym happens to be the same.
     let prefixes = [
         "169.254.",
         "224.0.0.",
         "255.255.255.255",
         "ff02::",
-        "ff05::c",
+        "ff05::",
     ];
     address.is_loopback()
         || address.is_unspecified()
@@ -239,7 +238,10 @@ fn only_dns_names_get_the_pseudonym_of_an_unknown_field() {
                     "suggestion",
                     "domain",
                     "stopped_at",
-                    "search"
+                    "search",
+                    "untried",
+                    "alias",
+                    "zones"
                 ]
                 .contains(&&**field)
                     || !text.starts_with("anon-name-"),

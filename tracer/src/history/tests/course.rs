@@ -81,9 +81,9 @@ fn each_recorded_fault_takes_its_start_from_the_history_and_keeps_its_cause() {
     let long_ago = "2020-01-01T00:00:00Z";
     for name in recordings::names() {
         let (mut snapshot, failures) = recordings::load(&name);
-        // No fault is older than its pods, its Service or its policy.
+        // No fault is older than its pods.
         snapshot.new_pods.clear();
-        snapshot.node_facts.changes.clear();
+        snapshot.node_facts.lifecycle.pods.clear();
         let before = judge(&snapshot, &failures, None).findings;
         let mut node = Node::new();
         node.look(first_look(&snapshot, &failures));
