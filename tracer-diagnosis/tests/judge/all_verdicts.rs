@@ -160,7 +160,7 @@ fn verdicts() -> impl Iterator<Item = (String, &'static Verdict)> {
 }
 
 fn every_row_balances_and_every_failure_has_a_finding_or_an_excuse() {
-    /// In these, the judge counts some calls twice, so a row has more failures than calls.
+    /// A row of each has more results than calls.
     const MISCOUNTED: [&str; 2] = [
         "node/client-and-server-bursts",
         "node/invalid-untranslated-2",

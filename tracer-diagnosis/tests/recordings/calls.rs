@@ -23,7 +23,7 @@ fn widest(text: &str) -> usize {
 
 #[test]
 fn every_view_fits_its_schema_and_the_terminal() {
-    // The judge counts some of their calls twice.
+    // A row of each has more results than calls.
     let unbalanced = ["client-and-server-bursts", "invalid-untranslated-2"];
     check_all_but(&unbalanced, |answers| {
         let Ok(view) = answers.calls(None) else {

@@ -92,7 +92,7 @@ fn an_observation_gives_the_same_verdict() {
             .or_else(|| difference(&first(whole), &first(&small)).filter(|_| fits))
             .or_else(|| lost_silently(whole, &small))
     };
-    // With fewer samples of lookups, these get another cause, or another lookup as their example.
+    // Their observations give another cause, count or example. The reason is not known.
     let wrong = [
         "forwarded-dns-error",
         "lookups-search_domain-empty-by_server-c_ares-coredns",

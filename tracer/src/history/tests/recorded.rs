@@ -38,7 +38,7 @@ fn all() -> impl Iterator<Item = Replay> {
     recordings::all().into_iter().map(|(_, path)| replay(&path))
 }
 
-/// The first recording whose file's name begins so.
+/// The first recording with this prefix in its file name.
 fn named(start: &str) -> Replay {
     let mut paths = recordings::all().into_iter().map(|(_, path)| path);
     let is_named = |path: &Path| {
