@@ -104,9 +104,11 @@ impl Point {
         &self.hidden
     }
 
-    /// Compares growth since `before`, for both families: creations by result, of the node and of
-    /// all pods together, with what the kernel counted, but for those that it showed to no program.
+    /// Compares growth since `before`, for both families: the node's creations by result with what the kernel counted,
+    /// but for those that it showed to no program. Each of the node's creations must belong to a pod, or wait for a name.
     pub fn compare(&self, before: &Self) -> Result<(), String> {
+        // Creations of others on the host, in namespaces that no source knows.
+        let mut held = (self.metrics).count("tracer_unattributed_pending", &[("hook", "neigh")]);
         for (index, family) in Family::ALL.into_iter().enumerate() {
             let (kernel, then) = (self.kernel[index], before.kernel[index]);
             let label = family.label();
@@ -116,12 +118,14 @@ impl Point {
             ];
             for (result, expected) in truth {
                 let labels = [("family", label), ("result", result)];
-                let [node, pods] = [NODE_CREATES, POD_CREATES]
-                    .map(|name| self.metrics.growth(&before.metrics, name, &labels));
-                ensure(node == pods, || {
-                    format!("{labels:?}: {node} creations of the node, {pods} of pods")
+                let [node, pods] =
+                    [NODE_CREATES, POD_CREATES].map(|name| self.metrics.count(name, &labels));
+                ensure((pods..=pods + held).contains(&node), || {
+                    format!("{labels:?}: the node has {node}, its pods {pods}, and {held} wait")
                 })?;
-                within(node, expected, || self.hidden.creations(family, result))
+                held -= node - pods;
+                let grown = self.metrics.growth(&before.metrics, NODE_CREATES, &labels);
+                within(grown, expected, || self.hidden.creations(family, result))
                     .map_err(|why| format!("creations {labels:?}: {why}"))?;
             }
             let own = [
