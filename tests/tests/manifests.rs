@@ -148,9 +148,6 @@ fn chart_values_change_the_rendered_objects() {
     assert!(!arguments("").contains("redact"));
     assert!(arguments("redactNames=true").contains("--redact-names"));
     assert!(arguments("collect=basic").contains("--collect=basic"));
-    for off in ["protocolHeaders=off", "protocolHeaders=false"] {
-        assert!(arguments(off).contains("--protocol-headers=off"));
-    }
     assert!(arguments("ignoreNames={*.tracing}").contains("--ignore-name=*.tracing"));
     assert!(arguments("kubernetesEvents=true").contains("--kubernetes-events"));
     assert!(arguments("extraArgs={--dns-port=5353}").contains("--dns-port=5353"));
@@ -382,9 +379,41 @@ fn helm_test_has_the_rights_of_the_agent() {
     }
 }
 
+/// helm reads `on` and `off` in a file of values as booleans.
+#[test]
+fn switches_accept_words_and_booleans() {
+    for value in ["on", "off", "true", "false"] {
+        let objects = rendered(&format!("sharedKernel={value},protocolHeaders={value}"));
+        let variable = json!({"name": "TRACER_SHARED_KERNEL", "value": value});
+        let variables = container(&objects)["env"].as_array().expect("it is a list");
+        assert!(variables.contains(&variable), "{variables:?}");
+        let arguments = container(&objects)["args"].to_string();
+        let is_off = arguments.contains("--protocol-headers=off");
+        assert_eq!(is_off, matches!(value, "off" | "false"), "{arguments}");
+    }
+    let switches = [
+        ("resourceQuota.create", "ResourceQuota"),
+        (
+            "securityContextConstraints.create",
+            "SecurityContextConstraints",
+        ),
+        ("podMonitor.enabled", "PodMonitor"),
+        ("prometheusRule.enabled", "PrometheusRule"),
+        ("managedPrometheus.enabled", "PodMonitoring"),
+    ];
+    for value in ["auto", "true", "false"] {
+        let objects = rendered(&switches.map(|(key, _)| format!("{key}={value}")).join(","));
+        for (key, kind) in switches {
+            let is_made = kinds(&objects).contains(kind);
+            assert_eq!(is_made, value == "true", "{key}={value}");
+        }
+    }
+}
+
 #[test]
 fn a_value_that_is_wrong_is_named() {
     for (values, words) in [
+        ("sharedKernel=perhaps", "/sharedKernel"),
         ("privileged=yes", "/privileged"),
         ("prvileged=true", "prvileged"),
         ("listen=9773", "/listen"),

@@ -88,10 +88,12 @@ fn cases_hold(is_wanted: impl Fn(&Path, &Value) -> bool) {
     }
 }
 
-/// True for the cases of the first tier: those of the default rules, and those that check the text of an alert.
+/// True for the cases of the first tier: those of the default rules, of recorded values, and of the texts of alerts.
 /// [`each_alert_fires_with_its_text_and_is_quiet_in_a_basic_case`] checks that they cover every alert.
 fn is_basic(file: &Path, case: &Value) -> bool {
-    file.ends_with("recommended.yaml") || case["alert_rule_test"].is_array()
+    file.ends_with("recommended.yaml")
+        || file.ends_with("values.yaml")
+        || case["alert_rule_test"].is_array()
 }
 
 #[test]
@@ -125,6 +127,21 @@ fn each_recipe_of_the_manual_is_tested() {
     let checks = list(&file["tests"][0]["promql_expr_test"]).iter();
     let tested: Vec<&str> = checks.map(|of| text(&of["expr"]).trim()).collect();
     assert_eq!(recipes(), tested);
+}
+
+#[test]
+fn the_value_of_each_recording_rule_is_tested() {
+    let file = yaml(&workspace("tests/rules/values.yaml"));
+    let cases = list(&file["tests"]).iter();
+    let checks = cases.flat_map(|case| list(&case["promql_expr_test"]));
+    let with_value = checks.filter(|of| !list(&of["exp_samples"]).is_empty());
+    let tested: BTreeSet<&str> = with_value.flat_map(|of| words(&of["expr"])).collect();
+    for name in rules().iter().filter_map(|rule| rule["record"].as_str()) {
+        assert!(
+            tested.contains(name),
+            "tests/rules/values.yaml lacks {name}"
+        );
+    }
 }
 
 /// A misspelled name in the selection would silently lose an alert, or make a filter match nothing.

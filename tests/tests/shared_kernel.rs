@@ -4,11 +4,14 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use rustix::net::{AddressFamily, SocketType, ipproto, socket};
 use tests::dns::{A, packet};
 use tests::doctor::Doctor;
 use tests::host::HostLock;
 use tests::nft::Rules;
+use tests::pod_file::{Listed, Pods};
 use tests::standin_node::StandinNode;
+use tests::unseen::has_type_name;
 use tests::wait::ensure;
 use tests::{Agent, Metrics, Netns, eventually};
 
@@ -137,6 +140,46 @@ mod alone {
             }
         }
         assert!(first.count("tracer_pod_neighbour_creates_total", &client.labels()) > 0);
+    }
+
+    /// A fragment that waits for reassembly has no device or socket that shows its node.
+    #[test]
+    fn dropped_fragments_count_on_the_node_of_their_receiver() {
+        const DROPS: &str = "tracer_node_drops_total";
+        const TOO_FAR: [(&str, &str); 1] = [("reason", "frag_too_far")];
+        if !has_type_name("SKB_DROP_REASON_FRAG_TOO_FAR") {
+            return tests::skip("this kernel has no drop reasons for fragments");
+        }
+        let _lock = HostLock::take();
+        let [one, two] = ["one", "two"].map(StandinNode::start);
+        let (client, server) = (one.pod("client"), two.pod("server"));
+        link(1, [&client, &server]);
+        // Both agents see the addresses of all devices, so the receiver's is only in a route and in its node's pod file.
+        let (from, to) = ([10_u8, 1, 0, 1], [10_u8, 9, 0, 1]);
+        client.ip("route add default via 10.1.0.2");
+        server.ip("route add local 10.9.0.1 dev lo");
+        // A datagram is then dropped if a fragment of another one arrives between two of its own.
+        server.sysctl("ipv4/ipfrag_max_dist", "1");
+        let files = [from, to].map(|address| Pods::of([Listed::at("pod", [address.into()])]));
+        let [of_one, of_two] = [(&one, &files[0]), (&two, &files[1])]
+            .map(|(node, file)| node.agent(&["--pods", &file.argument(), "--shared-kernel", "on"]));
+        let raw = client.run(|| socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::RAW)));
+        let raw = UdpSocket::from(raw.expect("raw sockets can be made"));
+        eventually(LIMIT, || {
+            for id in [1, 2, 1] {
+                // The first fragment of a UDP datagram. The kernel fills in the length and the checksum.
+                let header: [u8; 12] = [0x45, 0, 0, 0, 0, id, 0x20, 0, 64, 17, 0, 0];
+                let fragment = [&header[..], &from, &to, &[0; 8]].concat();
+                let sent = raw.send_to(&fragment, (Ipv4Addr::from(to), 0));
+                sent.expect("it can be sent");
+            }
+            let counted = of_two.metrics().count(DROPS, &TOO_FAR);
+            ensure(counted > 0, || "the receiver's node has no drop".into())
+        });
+        // This count shows that the sender's agent has read all that came before.
+        refuse(&client, 1);
+        let read = expect(&of_one, &[("tracer_node_connects_total", &REFUSED, 1)]);
+        assert_eq!(read.count(DROPS, &TOO_FAR), 0);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use rustix::net::sockopt::set_tcp_quickack;
 use tests::netns::Netns;
 use tests::router::Wiring;
 use tests::tcp::Scene;
@@ -129,7 +130,35 @@ fn only_clients_with_unanswered_requests_are_counted() {
     let metrics = scene.agent.metrics();
     // What the server's program had not read when it closed is its client's loss, not unanswered twice.
     assert!(metrics.count(RESETS, &client.labels()) >= 2 * EACH as u64);
+    for family in Family::ALL {
+        late_close_of_the_server_is_reported(&mut scene, &client.netns, family);
+    }
     scene.agent.stop_cleanly();
+}
+
+/// The server reads the request, and closes only after it has acknowledged the client's FIN.
+fn late_close_of_the_server_is_reported(scene: &mut Scene, client: &Netns, family: Family) {
+    let listener = scene.node.far.netns.listen(scene.port(family, 7947));
+    let mut is_reported = |closes: bool| {
+        let (mut own, mut end) = open(&listener, client);
+        let ends = [own.local_addr(), own.peer_addr()];
+        let ends = ends.map(|at| at.expect("it is connected").to_string());
+        say(&mut own);
+        sleep(WAIT); // the client's timeout
+        drop(own);
+        end.read_to_end(&mut Vec::new()).expect("the FIN comes");
+        set_tcp_quickack(&end, true).expect("it is open");
+        let _open = (!closes).then_some(end);
+        let event = scene.events.wait(SOON, |of| {
+            of.text("result") == "unanswered" && ends == [of.text("source"), of.text("destination")]
+        });
+        event.json["server_closed_late"] == true
+    };
+    assert!(!is_reported(false), "{family:?}: the server has not closed");
+    // The agent waits only half a second for the close, so a busy machine may need several tries.
+    eventually(6 * SOON, || {
+        ensure(is_reported(true), || format!("{family:?}: no late close"))
+    });
 }
 
 fn check(

@@ -80,6 +80,33 @@ fn version_asks_one_agent_of_each_image() {
 }
 
 #[test]
+fn version_groups_agents_by_digest_and_shows_pinned_images_in_full() {
+    let cluster = with_nodes(0);
+    let digest = |digit: &str| format!("@sha256:{}", digit.repeat(64));
+    // The image in the pod's spec, and the digest of the one that runs.
+    let images = [
+        (format!("registry:5000/tracer{}", digest("a")), "a"),
+        (format!("registry:5000/tracer:1{}", digest("b")), "b"),
+        ("registry:5000/tracer:1".to_owned(), "c"),
+        ("registry:5000/tracer:1".to_owned(), "d"),
+    ];
+    for (n, (image, digit)) in images.iter().enumerate() {
+        let mut pod = agent(&format!("n{n}"), &format!("10.0.1.{n}"));
+        pod["spec"]["containers"][0]["image"] = image.as_str().into();
+        pod["status"]["containerStatuses"][0]["imageID"] =
+            format!("registry:5000/tracer{}", digest(digit)).into();
+        cluster.add("pods", [pod]);
+    }
+    cluster
+        .answer_with(|exec| Reply::new(format!("tracer 9.{}.0\n", &exec.pod[1..]), End::Code(0)));
+    let shown = cluster.run("version").assert(0, "").stdout;
+    for (n, (image, _)) in images.iter().enumerate() {
+        let line = format!("agents: 9.{n}.0 on 1 node ({image})\n");
+        assert!(shown.contains(&line), "{line}{shown}");
+    }
+}
+
+#[test]
 fn version_warns_only_of_another_version_or_commit() {
     let (cluster, version) = (with_nodes(1), env!("CARGO_PKG_VERSION"));
     let knows_commit = VERSION != version;

@@ -152,3 +152,45 @@ impl<'a> Lives<'a> {
         self.flows.get(pod).into_iter().flatten().copied()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn time(minute: u32) -> Time {
+        Time::from(&*format!("2026-01-01T00:{minute:02}:00Z"))
+    }
+
+    #[test]
+    fn reused_address_or_name_belongs_to_the_newest_pod_at_that_time() {
+        let address = IpAddr::from([10, 244, 0, 7]);
+        let pod = |name: &str, created, deleted: Option<u32>| PodLife {
+            pod: name.into(),
+            addresses: vec![address],
+            created: time(created),
+            deleted: deleted.map(time),
+            ..PodLife::default()
+        };
+        let mut snapshot = Snapshot::default();
+        snapshot.node_facts.lifecycle.pods = vec![
+            pod("shop/db-0", 30, None),
+            pod("shop/db-0", 10, Some(15)),
+            pod("shop/cart", 20, Some(25)),
+        ];
+        let lives = Lives::of(&snapshot);
+        let created = |life: Option<Life>| life.map(|of| of.fact.created);
+        // The pods are identified by the minute of their creation.
+        for (minute, with_address, with_name) in [
+            (9, None, None),
+            (10, Some(10), Some(10)),
+            (29, Some(20), Some(10)),
+            (30, Some(30), Some(30)),
+        ] {
+            let now = *time(minute);
+            assert_eq!(created(lives.at(address, now)), with_address.map(time));
+            assert_eq!(created(lives.named("shop/db-0", now)), with_name.map(time));
+        }
+        assert_eq!(lives.left(address, *time(29)), Some(*time(25)));
+        assert_eq!(lives.left(address, *time(30)), None);
+    }
+}

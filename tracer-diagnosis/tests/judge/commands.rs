@@ -2,10 +2,17 @@
 
 use std::process;
 
-use tracer_diagnosis::causes::command::{Action, Command, TOOLS_IMAGE};
+use tracer_diagnosis::{
+    Answer, Answers,
+    causes::command::{Action, Command, TOOLS_IMAGE},
+};
 use tracer_model::{
+    directory::PodState,
     facts::{PathFilter, PortRange},
+    observation::Observation,
     platform::Platform,
+    question::{Scope, Subject},
+    recording::Recording,
     setting::{self, Setting},
 };
 
@@ -208,10 +215,26 @@ fn a_debug_container_gets_the_privileges_of_its_program_and_no_program_of_the_no
 }
 
 #[test]
-fn no_check_names_a_deleted_pod() {
+fn no_check_names_a_deleted_pod_unless_a_new_pod_has_its_name() {
     let scene = full_buffer()
         .with(in_cluster)
         .with(|snapshot| snapshot.deleted_pods = vec!["shop/cart".into()]);
     let line = first(&scene).line.to_string();
     assert!(!line.contains("cart"), "{line}");
+
+    for (in_api_server, is_named) in [("shop/web", false), ("shop/cart", true)] {
+        let observation = Observation::whole(Recording::of(scene.build()));
+        let mut answers = Answers {
+            scope: Scope::from_iter([Subject::Node("lab".into())]),
+            observations: vec![Answer::of(observation)],
+            ..Answers::default()
+        };
+        answers.directory.pods.push(PodState {
+            pod: in_api_server.into(),
+            created: time(59),
+            ..PodState::default()
+        });
+        let next = answers.verdict().unwrap().findings.remove(0).next;
+        assert_eq!(next.contains("cart"), is_named, "{next}");
+    }
 }

@@ -229,6 +229,50 @@ fn with_a_thousand_peers_the_text_says_what_it_left_out() {
 }
 
 #[test]
+fn one_hook_or_one_pod_of_the_subject_is_enough_for_a_gap() {
+    const CALLS: &str = "some failed calls have no event";
+    const DROPS: &str = "some dropped packets have no event";
+    const NAMES: &str = "has left out some looked-up names";
+    const SERVED: &str = "lookups that the subject answers";
+    let whole: Value = serde_json::from_str(&recordings::text("download-cut-off").0).unwrap();
+    let lost = |hook: &str| {
+        let mut hooks = whole["hooks"].as_array().unwrap().iter();
+        let place = hooks.position(|of| of["name"] == hook).unwrap();
+        format!("/hooks/{place}/lost")
+    };
+    // The subject is the second pod.
+    let [own, other] =
+        [1, 2].map(|place| format!("(netns)/{}", whole["pods"][place]["pod"].as_str().unwrap()));
+    let served = |place: usize| format!("/pods/{place}/dns/served/noerror");
+    let omitted =
+        |cut: &str, complete: &str| json!([{"pod": cut, "omitted": 3}, {"pod": complete}]);
+    for (field, value, expected) in [
+        (lost("tcp"), json!(0), None),
+        (lost("tcp"), json!(3), Some(CALLS)),
+        (lost("dns"), json!(3), Some(CALLS)),
+        (lost("drops"), json!(3), Some(DROPS)),
+        (served(1), json!(3), Some(SERVED)),
+        (served(2), json!(3), None),
+        ("/looked_up".to_owned(), omitted(&own, &other), Some(NAMES)),
+        ("/looked_up".to_owned(), omitted(&other, &own), None),
+    ] {
+        let mut snapshot = whole.clone();
+        *snapshot.pointer_mut(&field).unwrap() = value;
+        let node = of_node(Recording::of(serde_json::from_value(snapshot).unwrap()));
+        let view = about(&node, Subject::Pod(own.clone())).calls(None).unwrap();
+        let missing = view.missing.join("\n");
+        for gap in [CALLS, DROPS, NAMES, SERVED] {
+            let is_expected = expected == Some(gap);
+            assert_eq!(
+                missing.contains(gap),
+                is_expected,
+                "{field}: {gap}\n{missing}"
+            );
+        }
+    }
+}
+
+#[test]
 fn names_that_others_choose_stay_text() {
     let (snapshot, events) = recordings::text("download-cut-off");
     let head = format!(

@@ -118,3 +118,34 @@ impl Fingerprint {
 async fn choose() -> Result<Config> {
     Ok(Config::from_kubeconfig(&KubeConfigOptions::default()).await?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_certificate_or_key_renewed_in_place_changes_the_fingerprint() {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name: &str, content: &str| {
+            let path = folder.path().join(name);
+            fs::write(&path, content).unwrap();
+            path.display().to_string()
+        };
+        let mut config = Config::new("https://api.test".parse().unwrap());
+        config.auth_info.client_certificate = Some(write("certificate", "old"));
+        config.auth_info.client_key = Some(write("key", "old"));
+        config.auth_info.token_file = Some(write("token", "old"));
+        for (file, content, needs_new_client) in [
+            ("certificate", "old", false),
+            ("certificate", "new", true),
+            ("key", "new", true),
+            // The client reads this file again by itself.
+            ("token", "new", false),
+        ] {
+            let before = Fingerprint::of(&config);
+            write(file, content);
+            let has_changed = Fingerprint::of(&config) != before;
+            assert_eq!(has_changed, needs_new_client, "{content} {file}");
+        }
+    }
+}
