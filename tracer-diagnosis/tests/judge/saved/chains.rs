@@ -46,6 +46,21 @@ impl Cluster {
         set(snapshot, &format!("2026-12-28T{time}Z"));
         self
     }
+
+    /// Ends the failures of a node at this time. Its pods' calls succeed afterwards.
+    fn failing_until(mut self, node: &str, end: &str) -> Self {
+        let snapshot = self.snapshot(node);
+        let now = snapshot["time"].clone();
+        let pods = snapshot["pods"].as_array_mut().unwrap().iter_mut();
+        let episodes = pods.filter_map(|pod| pod.get_mut("episodes")?.as_array_mut());
+        for episode in episodes.flatten() {
+            if episode["last"].as_str() > Some(end) {
+                episode["last"] = end.into();
+                episode["last_success"] = now.clone();
+            }
+        }
+        self.events(node, |event| event["time"].as_str() < Some(end))
+    }
 }
 
 #[test]
@@ -152,6 +167,24 @@ fn calls_that_failed_long_before_or_only_after_are_no_root() {
             text(&verdict)
         );
         assert!(causes(&cluster.ask("namespace=shop")).contains(&"service-scaled-to-zero"));
+    }
+}
+
+/// The calls to web fail on node1, and web's own calls on node2.
+#[test]
+fn a_fault_that_is_over_is_no_root_of_calls_that_still_fail() {
+    for (ended, root, is_over) in [
+        (&["node2"][..], "service-pods-not-ready", false),
+        (&["node1"], "service-scaled-to-zero", false),
+        (&["node1", "node2"], "service-scaled-to-zero", true),
+    ] {
+        let mut cluster = Cluster::load("probe-needs-cache");
+        for node in ended {
+            cluster = cluster.failing_until(node, "2026-12-28T07:02:25Z");
+        }
+        let verdict = cluster.ask(WEB);
+        assert_eq!(causes(&verdict), [root], "{ended:?}");
+        assert_eq!(verdict.findings[0].is_over, is_over, "{ended:?}");
     }
 }
 

@@ -7,7 +7,7 @@ use tracer_diagnosis::{
 };
 use tracer_model::recording::Saved;
 
-use super::judge;
+use super::{Cluster, answers, judge};
 
 /// The verdict on a recording in which some texts are replaced.
 pub(super) fn changed(name: &str, changes: &[(&str, &str)]) -> Verdict {
@@ -20,6 +20,30 @@ pub(super) fn changed(name: &str, changes: &[(&str, &str)]) -> Verdict {
         text.replace(old, new)
     });
     judge(&[text.as_bytes()]).unwrap()
+}
+
+/// Only the clients' node has answered. One client calls a Service, and the other a pod.
+#[test]
+fn the_clients_node_looks_at_the_called_address_and_the_servers_node_at_its_pod() {
+    let mut cluster = Cluster::load("ten-faults");
+    cluster.nodes.retain(|of| of.0 == "node1");
+    for (client, expected) in [
+        (
+            "to-blocked",
+            ["node1 10.96.213.55:8080", "node2 10.244.2.6:8080"],
+        ),
+        (
+            "to-stopped",
+            ["node1 10.244.3.3:8080", "node3 10.244.3.3:8080"],
+        ),
+    ] {
+        let file = cluster.text(&format!("pod=shop/{client}"));
+        let mut looks = Vec::new();
+        for (node, targets) in answers(&[file.as_bytes()]).unwrap().next_steps().looks {
+            looks.extend(targets.iter().map(|target| format!("{node} {target}")));
+        }
+        assert_eq!(looks, expected, "{client}");
+    }
 }
 
 #[test]

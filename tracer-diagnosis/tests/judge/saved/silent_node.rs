@@ -83,6 +83,19 @@ fn only_calls_that_worked_during_the_failures_clear_a_node() {
 }
 
 #[test]
+fn working_calls_clear_a_node_whose_name_sorts_before_the_clients() {
+    let mut cluster = two_silent_pods();
+    let (name, _, lines) = &mut cluster.nodes[0];
+    *name = "node4".into();
+    for line in lines {
+        *line = line.to_string().replace("node1", "node4").parse().unwrap();
+    }
+    let end = ("node3", "server");
+    assert!(!is_blamed(cluster.clone(), end, &json!({})));
+    assert!(is_blamed(cluster, end, &json!({"idle_seconds": 40})));
+}
+
+#[test]
 fn the_failed_calls_do_not_clear_a_node_by_working_after_a_repair() {
     let own = json!({"pod": "shop/client-1-a", "address": "10.244.3.7"});
     assert!(is_blamed(two_silent_pods(), ("node1", "client"), &own));
