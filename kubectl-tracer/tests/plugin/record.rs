@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::{
     agents,
-    cluster::{asking, failing, quiet, quiet_recording, with_nodes},
+    cluster::{asking, failing, quiet, quiet_recording, with_nodes, words},
     several_nodes::{causes, judged, replaying},
     standin::{End, Reply, pod},
 };
@@ -204,9 +204,40 @@ fn recording_answers_other_subjects_without_a_cluster() {
 #[test]
 fn workload_in_a_recording_is_found_by_the_names_of_its_pods() {
     let cluster = with_nodes(0);
+    // Another workload, whose name starts with `api-`, has a fault of its own.
+    let bundle = agents::bundle("answers-lost").replace("second-5c57", "api-worker-5c57");
+    let file = cluster.write("saved", &bundle);
+    let of_api = "s964/client-685b95789d-nnjqv s964/api-c8dc6c8db-24tzm";
+    for (line, name, pods) in [
+        ("deploy/api", "api", of_api),
+        ("api", "api", of_api),
+        (
+            "deploy/api-worker",
+            "api-worker",
+            "s964/api-worker-5c57f894df-2r8mp",
+        ),
+    ] {
+        let verdict = cluster.verdict(&format!("{line} -n s964 --from {}", file.display()));
+        assert_eq!(verdict["subject"], format!("deployment s964/{name}"));
+        let findings = verdict["findings"].as_array().unwrap().iter();
+        let found: Vec<String> = findings.map(|of| words(&of["pods"])).collect();
+        assert_eq!(found, [pods], "{line}");
+    }
+}
+
+/// The recording was made for the Deployment `client`.
+#[test]
+fn each_view_of_a_recording_shows_the_subject_that_is_asked_for() {
+    let cluster = with_nodes(0);
     let file = cluster.write("saved", &agents::bundle("answers-lost"));
-    for line in ["deploy/api -n s964", "api -n s964"] {
-        let verdict = cluster.verdict(&format!("{line} --from {}", file.display()));
-        assert_eq!(verdict["subject"], "deployment s964/api");
+    for command in ["why", "calls", "calls --each", "top"] {
+        for (subject, expected) in [
+            ("", [true, false]),
+            ("deploy/second -n s964", [false, true]),
+        ] {
+            let text = cluster.text(&format!("{command} {subject} --from {}", file.display()));
+            let shown = ["s964/client", "s964/second"].map(|name| text.contains(name));
+            assert_eq!(shown, expected, "{command} {subject}: {text}");
+        }
     }
 }

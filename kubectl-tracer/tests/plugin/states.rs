@@ -133,8 +133,9 @@ fn a_service_without_endpoints_is_a_warning_unless_it_is_global() {
     }
 }
 
+/// A rollout is dated by its revision, and a rollback by its pods.
 #[test]
-fn rollout_is_dated_by_its_revision_and_a_rollback_by_its_pods() {
+fn changes_have_the_time_of_a_rollout_and_the_directions_of_a_policy() {
     let (of_revision, of_pod) = ("2026-01-01T11:57:00Z", "2026-01-01T11:59:00Z");
     let deployment = (
         "Deployment",
@@ -163,6 +164,15 @@ fn rollout_is_dated_by_its_revision_and_a_rollback_by_its_pods() {
         let metadata = json!({"namespace": "shop", "name": revision, "creationTimestamp": of_revision, "annotations": annotations});
         cluster.add("replicasets", [json!({"metadata": metadata})]);
     }
+    let policies = [
+        ("in", json!(["Ingress"]), true, false),
+        ("out", json!(["Egress"]), false, true),
+        ("both", json!(["Ingress", "Egress"]), true, true),
+    ];
+    for (name, types, ..) in &policies {
+        let spec = json!({"podSelector": {"matchLabels": {"app": "prices"}}, "policyTypes": types});
+        cluster.apply_policy(name, of_pod, &spec);
+    }
     let bundle = cluster.text("record -n shop");
     let directory = bundle
         .lines()
@@ -174,6 +184,14 @@ fn rollout_is_dated_by_its_revision_and_a_rollback_by_its_pods() {
         let mut changes = directory["changes"].as_array().unwrap().iter();
         assert!(
             changes.any(|of| of["object"] == object && of["time"] == time),
+            "{name}: {directory:#}"
+        );
+    }
+    for (name, _, ingress, egress) in policies {
+        let object = json!({"kind": "network_policy", "policy": format!("shop/{name}"), "ingress": ingress, "egress": egress});
+        let mut changes = directory["changes"].as_array().unwrap().iter();
+        assert!(
+            changes.any(|of| of["object"] == object && of["pods"] == json!(["shop/prices"])),
             "{name}: {directory:#}"
         );
     }
