@@ -5,11 +5,13 @@
 mod platforms;
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::daemonset::capabilities;
-use tests::kubernetes::{lint, objects, only, read, template};
+use tests::kubernetes::{lint, objects, only, read, repository, template, template_of};
 use tests::process::run;
 use tests::xtask::xtask;
 
@@ -46,6 +48,20 @@ fn node_access_is_granted_unless_disabled() {
         let objects = rendered(values);
         let role = only(&objects, "ClusterRole");
         assert_eq!(role["rules"][0]["resources"], expected, "{values}");
+    }
+}
+
+#[test]
+fn only_pod_sources_that_ask_the_api_server_may_read_pods() {
+    for source in ["kubernetes", "auto", "cri", "none"] {
+        let asks = matches!(source, "kubernetes" | "auto");
+        let objects = rendered(&format!("podSource={source}"));
+        let rules = only(&objects, "ClusterRole")["rules"].to_string();
+        assert_eq!(rules.contains("\"pods\""), asks, "{source}: {rules}");
+        // The agent also needs its token if the user creates the roles.
+        let objects = rendered(&format!("podSource={source},rbac.create=false"));
+        let pod = &only(&objects, "DaemonSet")["spec"]["template"]["spec"];
+        assert_eq!(pod["automountServiceAccountToken"], asks, "{source}");
     }
 }
 
@@ -105,9 +121,6 @@ fn chart_values_change_the_rendered_objects() {
         only(&cri, "ClusterRole")["rules"],
         json!([{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]}])
     );
-    let without_rights = rendered("podSource=cri,rbac.create=false");
-    let pod = &only(&without_rights, "DaemonSet")["spec"]["template"]["spec"];
-    assert_eq!(pod["automountServiceAccountToken"], false);
     let mounts = container(&cri)["volumeMounts"].to_string();
     assert!(mounts.contains("\"/run/crio\""), "{mounts}");
 
@@ -340,6 +353,61 @@ fn name_overrides_keep_the_label_that_alerts_select() {
             let label = &object["metadata"]["labels"]["app.kubernetes.io/name"];
             assert_eq!(label, "tracer", "{values}: {kind}");
         }
+    }
+}
+
+#[test]
+fn references_and_notes_follow_the_release_and_its_namespace() {
+    // `helm template` leaves out the notes, so a copy of the chart renders them as an object.
+    const NOTES: &str =
+        r#"{kind: Notes, text: {{ include "tracer/templates/NOTES.txt" . | toJson }}}"#;
+    let folder = tempfile::tempdir().expect("temporary folders can be made");
+    let (source, chart) = (repository("deploy/helm/tracer"), folder.path().join("copy"));
+    let copied = Command::new("cp")
+        .arg("-r")
+        .args([&source, &chart])
+        .status();
+    assert!(copied.expect("cp can be run").success());
+    fs::write(chart.join("templates/notes.yaml"), NOTES).expect("files can be written");
+    for (release, namespace, values, name) in [
+        ("tracer", "monitoring", "", "tracer"),
+        ("edge", "tracer", "", "edge-tracer"),
+        ("edge", "monitoring", "fullnameOverride=agents", "agents"),
+    ] {
+        let arguments = ["--namespace", namespace, "--set", values];
+        let objects = template_of(&chart, release, &arguments).expect("the chart renders");
+        let exists = |kind: &str, name: &Value| {
+            let mut named = objects.iter().filter(|o| o["metadata"]["name"] == *name);
+            let found = named.find(|o| o["kind"] == kind);
+            let object = found.unwrap_or_else(|| panic!("{release} has no {kind} {name}"));
+            let place = object["metadata"]["namespace"].as_str();
+            assert!(place.is_none_or(|place| place == namespace), "{object}");
+        };
+        exists("DaemonSet", &json!(name));
+        let given = container(&objects)["args"].to_string();
+        let own = format!("\"--daemonset={namespace}/{name}\"");
+        assert!(given.contains(&own), "{own}: {given}");
+        let rules = &only(&objects, "Role")["rules"];
+        assert_eq!(rules[0]["resourceNames"], json!([name]));
+        assert_eq!(rules[2]["resourceNames"], json!([namespace]));
+        let pod = &only(&objects, "DaemonSet")["spec"]["template"]["spec"];
+        exists("ServiceAccount", &pod["serviceAccountName"]);
+        exists("PriorityClass", &pod["priorityClassName"]);
+        exists("Secret", &pod["volumes"][4]["secret"]["secretName"]);
+        for kind in ["Role", "ClusterRole"] {
+            let binding = only(&objects, &format!("{kind}Binding"));
+            exists(kind, &binding["roleRef"]["name"]);
+            assert_eq!(binding["subjects"][0]["name"], pod["serviceAccountName"]);
+            assert_eq!(binding["subjects"][0]["namespace"], namespace);
+        }
+
+        let notes = only(&objects, "Notes")["text"]
+            .as_str()
+            .expect("it is text");
+        let wait = format!("--namespace {namespace} rollout status daemonset/{name}\n");
+        assert!(notes.contains(&wait), "{notes}");
+        let exports = notes.contains(&format!("export TRACER_AGENT_NAMESPACE={namespace} "));
+        assert_eq!(exports, namespace != "tracer", "{notes}");
     }
 }
 
