@@ -106,6 +106,8 @@ fn followed_calls_equal_the_log_of_their_client() {
             );
             let (_rules, service) = case.service(80, &[api]);
             let [of_cart, of_api] = [&*cart, &*api].map(|pod| Follower::start(case, pod));
+            // Nobody follows this pod yet, so the agent mutes it before it lists the calls below.
+            flood.look_up(1, api.at(53), NAME, Seen::Answer);
             let mut log: BTreeSet<Logged> =
                 (cart.netns).run(|| (1..=20).map(|n| call(service, 100 * n, false)).collect());
             log.insert(cart.netns.run(|| call(api.at(81), 7, true)));
@@ -117,6 +119,8 @@ fn followed_calls_equal_the_log_of_their_client() {
             let is_no_packet = |of: &Value| of["side"].is_string().into();
             of_cart.wait("call", is_no_packet, 23);
             of_api.wait("call", |of| (of["side"] == "server").into(), 21);
+            // A command that starts while others run must get the calls of a muted pod.
+            let of_flood = Follower::start(case, flood);
 
             let (served, _) = of_api.stop();
             assert_eq!(logged(&served, ["bytes_received", "bytes_sent"]), log);
@@ -156,7 +160,6 @@ fn followed_calls_equal_the_log_of_their_client() {
             assert!(lookup["lookup"]["addresses"][0].is_string(), "{lookup}");
             assert_eq!(refused["result"], "refused");
 
-            let of_flood = Follower::start(case, flood);
             let socket = flood.socket(api.at(53));
             for n in 0..FLOOD {
                 send_query(&socket, &format!("{NAME}{n}"));

@@ -19,6 +19,7 @@ use tests::unseen::{Unseen, has_field};
 use crate::connected::{SOON, connected, count};
 
 const RETRANSMISSIONS: (&str, &str) = ("tcp/tcp_retransmit_skb", "dport==4000");
+const SILENT: &str = "tracer_pod_silent_connections_total";
 
 /// Panics unless an event reports this connection as silent. The message shows whether the kernel hid the retransmission
 /// that causes the event.
@@ -166,11 +167,30 @@ fn a_request_that_nobody_answers_is_silent(scene: &mut Scene, client: &Pod, serv
     assert!(again.is_none(), "{again:?}");
 }
 
+/// A server hangs, answers, and hangs again on the same connection. The agent must have checked the connection at least once
+/// by the end of `meanwhile`, because a request that follows an answer between two checks counts as answered.
+fn each_hang_of_a_connection_is_counted(
+    scene: &mut Scene,
+    client: &Pod,
+    meanwhile: impl FnOnce(&mut Scene),
+) {
+    let to = scene.port(Family::V4, 6443);
+    let (mut streams, mut ends) = connected(scene, client, to, Means::Polled, 1);
+    let (limit, labels) = (Duration::from_secs(90), client.labels());
+    streams[0].write_all(&[1; 100]).expect("it is open");
+    scene.agent.await_count(limit, SILENT, &labels, 1);
+    ends[0].write_all(&[2]).expect("it is open");
+    streams[0].read_exact(&mut [0]).expect("it is answered");
+    meanwhile(scene);
+    streams[0].write_all(&[1; 100]).expect("it is open");
+    scene.agent.await_count(limit, SILENT, &labels, 2);
+}
+
 /// Without further events, a verdict would say that the hang is over.
 #[test]
 fn an_unanswered_request_is_silent_and_reported_again_but_counted_once() {
-    let (mut scene, [client, other, served]) =
-        Scene::new(Wiring::Routed, ["client", "other", "served"]);
+    let (mut scene, [client, other, served, twice]) =
+        Scene::new(Wiring::Routed, ["client", "other", "served", "twice"]);
     let to = scene.port(Family::V4, 6443);
     let (mut streams, mut ends) = connected(&scene, &client, to, Means::Polled, 1);
     // A later request is not counted if it follows an answer between two checks.
@@ -178,15 +198,16 @@ fn an_unanswered_request_is_silent_and_reported_again_but_counted_once() {
     stream.set_read_timeout(None).expect("option can be set");
     stream.write_all(&[1; 100]).expect("it is open");
     let reader = std::thread::spawn(move || stream.read_exact(&mut [0]));
-    a_request_that_nobody_answers_is_silent(&mut scene, &other, &served);
+    each_hang_of_a_connection_is_counted(&mut scene, &twice, |scene| {
+        a_request_that_nobody_answers_is_silent(scene, &other, &served);
+    });
 
     let stalled = scene.events.wait(Duration::from_mins(1), |event| {
         event.is("connect_failure", client.netns.name()) && event.text("result") == "stalled"
     });
     let shown = &stalled.json;
     assert!(shown["waited_seconds"].as_f64() >= Some(25.0), "{shown}");
-    let silent = count(&scene.agent, "tracer_pod_silent_connections_total", &client);
-    assert_eq!(silent, 1);
+    assert_eq!(count(&scene.agent, SILENT, &client), 1);
     ends[0].write_all(&[2]).expect("it is open");
     reader.join().expect("it ends").expect("it is answered");
     scene.agent.stop_cleanly();

@@ -25,6 +25,9 @@ fn zone(name: &str) -> Entry {
         }
         "six.example" => Entry::Ipv6Only,
         "empty.example" => Entry::Empty,
+        "alias.example" | "uncompressed.example" => Entry::Alias {
+            is_compressed: name == "alias.example",
+        },
         _ if name.ends_with(".wild.example") => Entry::Address,
         _ => Entry::Missing,
     }
@@ -135,6 +138,37 @@ fn each_resolver_fails_as_often_as_it_is_counted() {
             case.expect_fine(web);
         },
     );
+}
+
+/// Both depend on the first record of an answer, which the eBPF programs read.
+#[test]
+fn a_dangling_alias_is_unresolved_and_a_wildcard_has_its_address() {
+    let resolvers = Resolvers::build(&[Library::Glibc]);
+    let glibc = (&resolvers, Library::Glibc);
+    let pods = ["cart", "web", "dns"];
+    replay_over(&[Family::V4], pods, |case, [cart, web, dns]| {
+        let _zone = Zone::serve(&dns.netns, dns.at(53), zone);
+        let mut events = case.agent.events();
+        let cart = App::new(cart, dns, "", 5);
+        let web = App::new(web, dns, "wild.example", 5);
+        let aliases = ["alias.example.", "uncompressed.example."];
+        assert_eq!(cart.fails(glibc, &aliases, 1), 2, "the lab failed");
+        assert_eq!(web.fails(glibc, &["github.com"], 3), 0, "the lab failed");
+
+        case.await_count(cart.host, UNRESOLVED, &[], 2);
+        for name in aliases {
+            let event = events.wait(4 * SOON, |event| {
+                event.is("dns_unresolved", cart.host.netns.name())
+                    && event.text("qname") == name.trim_end_matches('.')
+            });
+            assert_eq!(event.text("answer"), "alias", "{}", event.json);
+        }
+        eventually(4 * SOON, || {
+            let verdict = case.why(web.host);
+            let address = &verdict["findings"][0]["figures"]["address"];
+            ensure(*address == "1.1.1.1", || verdict.to_string())
+        });
+    });
 }
 
 #[test]

@@ -18,6 +18,11 @@ pub enum Entry {
     Ipv6Only,
     /// It exists without records.
     Empty,
+    /// An alias (CNAME) of a name without an address.
+    Alias {
+        /// True if the record begins with a pointer to the question's name, and not with a copy of it.
+        is_compressed: bool,
+    },
     /// It does not exist.
     Missing,
     /// The server refuses to answer.
@@ -32,9 +37,26 @@ pub fn answer(query: &[u8], zone: impl Fn(&str) -> Entry) -> Option<Vec<u8>> {
         Entry::Address => packet::answer(query, 0, false, is_ipv4),
         Entry::Ipv6Only => packet::answer(query, 0, false, !is_ipv4),
         Entry::Empty => packet::answer(query, 0, false, false),
+        Entry::Alias { is_compressed } => alias(query, is_compressed),
         Entry::Missing => packet::answer(query, 3, false, false),
         Entry::Refused => packet::answer(query, 5, false, false),
     })
+}
+
+fn alias(query: &[u8], is_compressed: bool) -> Vec<u8> {
+    const TARGET: &[u8] = b"\x05empty\x07example\0";
+    let mut bytes = packet::answer(query, 0, false, false);
+    bytes[7] = 1; // the number of records
+    if is_compressed {
+        bytes.extend([0xc0, 12]);
+    } else {
+        let name = 12..bytes.len() - 4;
+        bytes.extend_from_within(name);
+    }
+    // Type, class, time to live and length.
+    bytes.extend([0, 5, 0, 1, 0, 0, 0, 60, 0, TARGET.len() as u8]);
+    bytes.extend(TARGET);
+    bytes
 }
 
 /// Answers over UDP until it is dropped.
