@@ -36,17 +36,27 @@ impl DropPlaces {
     /// Writes the addresses that were read at the start.
     pub(super) fn start(ebpf: &mut Ebpf, ranges: &Ranges) -> Result<Self> {
         write(ebpf, ranges)?;
-        Ok(Self {
+        Ok(Self::of(ranges))
+    }
+
+    fn of(ranges: &Ranges) -> Self {
+        Self {
             has_module: ranges.contains_key("nfqnl_reinject"),
-        })
+        }
+    }
+
+    /// True, only once, if the module was loaded after the start. The file `module` exists while it is loaded.
+    fn take_new_module(&mut self, module: &Path) -> bool {
+        let is_new = !self.has_module && module.exists();
+        self.has_module |= is_new;
+        is_new
     }
 
     /// Reads the addresses again if the module has been loaded since.
     pub(super) fn follow(&mut self, ebpf: &mut Ebpf) -> Result<()> {
-        if self.has_module || !Path::new(MODULE).exists() {
+        if !self.take_new_module(Path::new(MODULE)) {
             return Ok(());
         }
-        self.has_module = true;
         // If the addresses are hidden, the hook's status reports that already.
         let ranges = Reading::of(names().collect()).ranges();
         ranges.map_or(Ok(()), |ranges| write(ebpf, &ranges))
@@ -66,4 +76,26 @@ fn write(ebpf: &mut Ebpf, ranges: &Ranges) -> Result<()> {
     Array::<_, Places>::try_from(map)?
         .set(0, &places, 0)
         .context("cannot write the map DROP_PLACES")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_read_again_once_if_the_module_is_loaded_after_the_start() {
+        let folder = tempfile::tempdir().unwrap();
+        let (loaded, missing) = (folder.path(), folder.path().join("missing"));
+        for (at_start, is_read_again) in [
+            (&["netkit_xmit", "nf_queue"][..], true),
+            // Before Linux 6.10, `nf_reinject` is not in the module.
+            (&["nf_queue", "nf_reinject"][..], true),
+            (&["nf_queue", "nf_reinject", "nfqnl_reinject"][..], false),
+        ] {
+            let ranges: Ranges = at_start.iter().map(|name| (*name, 1..2)).collect();
+            let mut places = DropPlaces::of(&ranges);
+            let reads = [missing.as_path(), loaded, loaded].map(|at| places.take_new_module(at));
+            assert_eq!(reads, [false, is_read_again, false], "{at_start:?}");
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests for pods and units that are gone, or recreated under the same name.
 
 use super::*;
+use crate::pods::Host;
 
 #[test]
 fn recreated_pod_keeps_its_totals_and_loses_its_old_keys() {
@@ -145,6 +146,37 @@ fn stopped_host_unit_is_removed_like_a_pod() {
     }
     assert_eq!(units(&aggregate), ["(kernel)"]);
     assert!(aggregate.admitted.is_empty());
+}
+
+#[test]
+fn idle_host_unit_keeps_its_figures_until_its_cgroup_is_gone() {
+    const HOST: u64 = 1;
+    let cgroups = [(THERE, "/system.slice/sshd.service")];
+    let mut resolver = Resolver::with(Vec::new()).knowing(&cgroups);
+    resolver.set_host(Host::Cookie(HOST));
+    let mut idle = of_socket(THERE, HOST);
+    idle.dns[0].1.counts.queries = 4;
+    let queries = |aggregate: &Aggregate| {
+        let owners = &aggregate.figures().owners;
+        let sshd = owners.get(&Owner::host_unit("sshd.service"));
+        sshd.map(|sshd| sshd.dns.queries)
+    };
+    let mut aggregate = Aggregate::new(ledger::GRACE, 10);
+    let start = Instant::now();
+    for after in 0..4_u32 {
+        let now = start + after * ledger::GRACE;
+        aggregate.update(idle.clone(), &resolver, now, after.into());
+        assert_eq!(queries(&aggregate), Some(4), "{after}");
+        let removed = retire(&mut aggregate, &resolver, now).others;
+        assert!(removed.is_empty(), "{after}: {removed:?}");
+    }
+    let resolver = resolver.knowing(&[]);
+    for after in 4..7_u32 {
+        let now = start + after * ledger::GRACE;
+        retire(&mut aggregate, &resolver, now);
+        aggregate.update(Reading::default(), &resolver, now, after.into());
+    }
+    assert_eq!(queries(&aggregate), None);
 }
 
 #[test]
