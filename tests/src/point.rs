@@ -104,11 +104,15 @@ impl Point {
         &self.hidden
     }
 
+    /// Creations that wait for a name, such as those of others on the host in namespaces that no source knows.
+    pub fn pending(&self) -> u64 {
+        (self.metrics).count("tracer_unattributed_pending", &[("hook", "neigh")])
+    }
+
     /// Compares growth since `before`, for both families: the node's creations by result with what the kernel counted,
     /// but for those that it showed to no program. Each of the node's creations must belong to a pod, or wait for a name.
     pub fn compare(&self, before: &Self) -> Result<(), String> {
-        // Creations of others on the host, in namespaces that no source knows.
-        let mut held = (self.metrics).count("tracer_unattributed_pending", &[("hook", "neigh")]);
+        let mut held = self.pending();
         for (index, family) in Family::ALL.into_iter().enumerate() {
             let (kernel, then) = (self.kernel[index], before.kernel[index]);
             let label = family.label();

@@ -12,14 +12,17 @@ use tests::netns::{DEVICE, Netns, Pod, await_ipv6};
 use tests::nft::Rules;
 use tests::point::{POD_CREATES, await_refused, figure};
 use tests::router::{Node, Wiring};
+use tests::wait::ensure;
 use tests::{Agent, Family, Point, Thresholds, eventually};
 
 const LIMITS: [u64; 3] = [64, 128, 128];
 
 /// The counts when all is charged: equal to the kernel's, and nothing waits.
 fn settled(agent: &Agent, before: &Point) -> Point {
-    eventually(Duration::from_secs(10), || {
+    // Counts of a namespace without a name wait for 30 s.
+    eventually(Duration::from_secs(40), || {
         let after = Point::take(agent, before)?;
+        ensure(after.pending() == 0, || "counts wait for a name".into())?;
         after.compare(before).map(|()| after)
     })
 }

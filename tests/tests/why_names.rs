@@ -153,7 +153,6 @@ fn a_dangling_alias_is_unresolved_and_a_wildcard_has_its_address() {
         let web = App::new(web, dns, "wild.example", 5);
         let aliases = ["alias.example.", "uncompressed.example."];
         assert_eq!(cart.fails(glibc, &aliases, 1), 2, "the lab failed");
-        assert_eq!(web.fails(glibc, &["github.com"], 3), 0, "the lab failed");
 
         case.await_count(cart.host, UNRESOLVED, &[], 2);
         for name in aliases {
@@ -164,6 +163,7 @@ fn a_dangling_alias_is_unresolved_and_a_wildcard_has_its_address() {
             assert_eq!(event.text("answer"), "alias", "{}", event.json);
         }
         eventually(4 * SOON, || {
+            assert_eq!(web.fails(glibc, &["github.com"], 3), 0, "the lab failed");
             let verdict = case.why(web.host);
             let address = &verdict["findings"][0]["figures"]["address"];
             ensure(*address == "1.1.1.1", || verdict.to_string())

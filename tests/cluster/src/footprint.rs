@@ -1,12 +1,13 @@
 //! Everything that a cluster creates on this machine outside its namespaces: one folder, and one cgroup in each hierarchy.
 
 use std::{
+    collections::HashSet,
     env,
-    fs::{DirBuilder, File},
+    fs::{self, DirBuilder, File},
     io::PipeReader,
-    os::unix::fs::DirBuilderExt as _,
-    path::PathBuf,
-    process,
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
+    path::{Path, PathBuf},
+    process::{self, Command},
 };
 
 use anyhow::{Context as _, Result};
@@ -62,11 +63,31 @@ impl Footprint {
 
 impl Drop for Footprint {
     fn drop(&mut self) {
+        if let Ok(own) = fs::metadata("/proc/thread-self/ns/net") {
+            disconnect(&self.cgroup.v2, &mut HashSet::from([own.ino()]));
+        }
         lifeline::cut();
         if let Err(error) = remove(&self.cgroup) {
             sh::step(format!("the cluster left something behind: {error:#}"));
         }
     }
+}
+
+/// Takes down the devices and ends the connections in each network namespace of a cgroup's processes, except in those that
+/// are `done`. A closed connection can keep its namespace alive for minutes, and the next tests would count its packets.
+fn disconnect(cgroup: &Path, done: &mut HashSet<u64>) {
+    for id in cgroups::processes(cgroup) {
+        if let Ok(namespace) = File::open(format!("/proc/{id}/ns/net"))
+            && namespace.metadata().is_ok_and(|of| done.insert(of.ino()))
+        {
+            let script = "ip link set group default down; ss --kill --tcp --numeric";
+            let mut nsenter = Command::new("nsenter");
+            nsenter.args(["--net=/proc/self/fd/0", "sh", "-c", script]);
+            // The cluster must end even if this fails.
+            let _ = nsenter.stdin(namespace).output();
+        }
+    }
+    cgroups::children(cgroup).for_each(|child| disconnect(&child, done));
 }
 
 fn remove_abandoned(root: &Cgroup) -> Result<()> {
