@@ -6,6 +6,9 @@ use anyhow::Result;
 
 use crate::{arch::Arch, build, setup, sh};
 
+/// Pinned, because a mirror of the registry may have a new release before it has that release's libraries.
+const PACKAGE: &str = "cargo-nextest@0.9.154";
+
 /// The one in the user's cache, else the one in `PATH`.
 fn command(verb: &str) -> Result<Command> {
     let mut cargo = build::for_tests("nextest", Arch::HOST);
@@ -27,7 +30,7 @@ pub fn ensure() -> Result<()> {
     sh::step("building cargo-nextest (a few minutes, once)");
     let mut cargo = sh::cargo();
     cargo.env_remove("CARGO_TARGET_DIR");
-    cargo.args(["install", "--locked", "--debug", "cargo-nextest", "--root"]);
+    cargo.args(["install", "--locked", "--debug", PACKAGE, "--root"]);
     sh::quietly(cargo.arg(setup::cache()?.join("nextest")))
 }
 
