@@ -93,6 +93,13 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list]
+  # The annotation tracer/expected-failures of a failing pod's workload.
+  - apiGroups: [apps]
+    resources: [deployments, statefulsets, daemonsets]
+    verbs: [get]
+  - apiGroups: [batch]
+    resources: [jobs, cronjobs]
+    verbs: [get]
 ---
 # Source: tracer/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -3,15 +3,21 @@
 use std::{env, time::Duration};
 
 use anyhow::{Context as _, Result};
-use tracer_diagnosis::{calls::to::To, causes::command::RUN_PRIVILEGED, complaint::Complaint};
+use tracer_diagnosis::{
+    calls::{gate::Gate, to::To},
+    causes::command::RUN_PRIVILEGED,
+    complaint::Complaint,
+};
 use tracer_model::{question::TraceTime, typo};
 
 use crate::{error::refuse, flags, help};
 
 /// Flags of tracer that also work in a question about several nodes.
-const FOR_SEVERAL_NODES: [&str; 13] = [
+const FOR_SEVERAL_NODES: [&str; 15] = [
+    "--at",
     "--bearer-token-file",
     "--ca-file",
+    "--fail-on",
     "--header",
     "--log-format",
     "--log-level",
@@ -153,6 +159,9 @@ impl Args {
                 "--trace" if value.parse::<TraceTime>().is_err() => {
                     refuse!("--trace needs a duration of up to 5m, such as 30s, or 0")
                 }
+                "--fail-on" if value.parse::<Gate>().is_err() => {
+                    refuse!("--fail-on is warning, fails or sick")
+                }
                 "--output" if format(value).is_none() => {
                     refuse!(
                         "--output is text, wide, json, yaml or markdown, not {value}{}",
@@ -247,6 +256,16 @@ impl Args {
 
     pub fn duration(&self, name: &str) -> Option<Duration> {
         self.value(name).and_then(duration)
+    }
+
+    /// `since` or `at`, with its value, if the past is asked for.
+    pub fn past(&self) -> Option<(&'static str, &str)> {
+        let since = self.value("--since").map(|time| ("since", time));
+        since.or(self.value("--at").map(|time| ("at", time)))
+    }
+
+    pub fn fail_on(&self) -> Option<Gate> {
+        self.value("--fail-on")?.parse().ok()
     }
 
     pub fn format(&self) -> Format {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use tracer_diagnosis::calls::gate;
+
 /// The command line is wrong: exit code 2.
 #[derive(Debug)]
 pub struct Usage(pub String);
@@ -19,6 +21,11 @@ impl std::error::Error for Usage {}
 pub struct Exit(pub i32);
 
 impl Exit {
+    /// Success unless the answer does not pass `--fail-on`.
+    pub fn at_gate(stops: bool) -> anyhow::Result<()> {
+        Self::with(if stops { gate::EXIT_CODE.into() } else { 0 })
+    }
+
     /// Success for the code 0.
     pub fn with(code: i32) -> anyhow::Result<()> {
         if code == 0 {

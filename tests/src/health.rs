@@ -7,12 +7,12 @@ pub fn has_no_failure(verdict: &Value) -> bool {
     verdict["health"] == "fine" || verdict["health"] == "unknown"
 }
 
-/// True if no finding needs action, and each call that did not succeed may be harmless. Such calls give `warning`.
+/// True if no finding needs action, although calls may have failed. Those give `warning`.
 pub fn has_no_fault(verdict: &Value) -> bool {
     has_no_failure(verdict) || verdict["health"] == "warning" && verdict["doubts"].is_array()
 }
 
-/// True if a finding needs action, or a call has failed without an excuse.
+/// True if a finding needs action.
 pub fn has_fault(verdict: &Value) -> bool {
     verdict["health"].is_string() && !has_no_fault(verdict)
 }

@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::dns::packet::query;
 use crate::dns::{A, Client, Lookup, Server};
@@ -48,12 +48,19 @@ pub struct Report {
 }
 
 impl Report {
-    /// Notes an answer of tracer unless this list in it is empty.
-    fn expect_none(&mut self, agent: &Agent, answer: &Value, list: &str) {
-        if answer[list] == json!([]) {
+    /// Notes an answer of tracer if this list in it has an alarm.
+    fn expect_none(
+        &mut self,
+        agent: &Agent,
+        answer: &Value,
+        list: &str,
+        is_alarm: fn(&Value) -> bool,
+    ) {
+        let all = answer[list].as_array().expect("it is a list");
+        let Some(alarm) = all.iter().find(|of| is_alarm(of)) else {
             return;
-        }
-        let mut wrong = format!("{} {list}: {}", answer["time"], answer[list][0]["sentence"]);
+        };
+        let mut wrong = format!("{} {list}: {}", answer["time"], alarm["sentence"]);
         if self.wrong.len() < KEPT {
             let folder = tempfile::TempDir::with_prefix("tracer-healthy-");
             let folder = folder.expect("temporary folders can be made").keep();
@@ -112,12 +119,30 @@ pub fn run(lab: &Lab, agent: &Agent, goes_on: impl Fn(&Report) -> bool) -> Repor
             lab.hub.ip(&format!("link del {}", old.pod.link()));
         }
         report.scale_downs += usize::from(surplus > 1);
-        report.expect_none(agent, &agent.why(None), "findings");
+        report.expect_none(agent, &agent.why(None), "findings", |finding| {
+            finding["weight"] == "node"
+                || finding["weight"] == "elsewhere"
+                    && finding["rule"] != "connects-fail"
+                    && finding["rule"] != "dead-endpoint"
+        });
         sleep(ROUND.saturating_sub(begun.elapsed()));
     }
+    // The refusals are real, so they may give `fails` until connects succeed again.
+    eventually(Duration::from_mins(1), || {
+        for replica in &replicas {
+            connect(&lab.hub, replica.address, "established", 1);
+        }
+        let verdict = agent.why(None);
+        ensure(
+            verdict["health"] == "fine" || verdict["health"] == "warning",
+            || verdict.to_string(),
+        )
+    });
     let history = agent.api("GET", "/api/v1/findings").body;
     let history = serde_json::from_str(&history).expect("the history is JSON");
-    report.expect_none(agent, &history, "entries");
+    report.expect_none(agent, &history, "entries", |entry| {
+        entry["severity"] == "critical"
+    });
     report
 }
 

@@ -67,12 +67,6 @@ fn figures(case: &Case, host: &Host, direction: &str, to: &str) -> Value {
         return json!({"rows": rows, "stderr": ended.stderr});
     };
     let number = |value: &Value| value.as_u64().unwrap_or_default();
-    let excused: u64 = row["excused"]
-        .as_object()
-        .unwrap()
-        .values()
-        .map(number)
-        .sum();
     let endings = row["endings"].as_array().unwrap().iter();
     let failures = endings.filter(|of| PATHS[3..].iter().any(|path| of["ending"] == path.2));
     let failures: BTreeMap<_, _> = failures
@@ -82,7 +76,7 @@ fn figures(case: &Case, host: &Host, direction: &str, to: &str) -> Value {
         "seen": row["seen"],
         "served": row["served"],
         "waiting": row["waiting"],
-        "lost": number(&row["failed"]) + excused,
+        "lost": row["failed"],
         "endings": failures,
         "bytes": number(&row[if direction == "out" { "bytes_received" } else { "bytes_sent" }]),
     })

@@ -80,7 +80,10 @@ impl Expected {
         };
         let expected: Vec<Value> = self.0.iter().map(row).collect();
         let found = pods.iter().flat_map(|pod| rows(snapshot, "datagrams", pod));
-        let found: Vec<Value> = found.cloned().collect();
+        let mut found: Vec<Value> = found.cloned().collect();
+        for row in &mut found {
+            row.as_object_mut().unwrap().remove("past");
+        }
         let is_same = found.len() == expected.len() && expected.iter().all(|of| found.contains(of));
         ensure(is_same, || {
             format!("{}\nis not\n{}", json!(found), json!(expected))
@@ -194,7 +197,8 @@ fn datagrams_and_lookups_by_peer_equal_the_clients_counts() {
         expected.compare(&snapshot, &[netns, &lab.hub])?;
         let mut found = json!(rows(&snapshot, "lookups_by_server", netns));
         for row in found.as_array_mut().unwrap() {
-            row.as_object_mut().unwrap().remove("answer_seconds");
+            let fields = row.as_object_mut().unwrap();
+            fields.retain(|name, _| name != "answer_seconds" && name != "past");
         }
         ensure(found == json!(lookups), || format!("{found}\n{lookups:?}"))?;
         Ok::<_, String>(snapshot)

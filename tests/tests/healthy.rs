@@ -1,11 +1,12 @@
-//! `tracer why` finds nothing on a healthy node. `cargo xtask soak --healthy --one-node` runs the same for longer.
+//! `tracer why` finds only the refusals of its rollouts on a healthy node, and is at most `warning` after them.
+//! `cargo xtask soak --healthy --one-node` runs the same for longer.
 
 use std::time::{Duration, Instant};
 
 use tests::{Agent, Lab, healthy};
 
 #[test]
-fn a_healthy_node_has_no_findings() {
+fn rollouts_make_no_node_sick_and_leave_at_most_a_warning() {
     let lab = Lab::new();
     // Within the minute, failures leave the window, and pods exceed the limit.
     let agent = Agent::start(&["--window", "20s", "--max-pods", "20"]);

@@ -74,11 +74,11 @@ fn finding_continues_after_the_agent_is_killed() {
         agent.stderr()
     );
     let before = second_of_day();
-    assert_eq!(refused(&pod, to, CLOSED..=CLOSED), 1, "the lab failed");
+    assert_eq!(refused(&pod, to, [CLOSED; 3].into_iter()), 3, "the lab failed");
     let after = second_of_day();
     let first = of_pod(&agent, &name, 1);
     let [started] = &first[..] else {
-        panic!("one failure has several findings: {first:#?}");
+        panic!("one fault has several findings: {first:#?}");
     };
     assert_eq!(started["change"], "started", "{started:#}");
     let at = time(&started["time"]);
@@ -110,7 +110,6 @@ fn finding_continues_after_the_agent_is_killed() {
     let agent = Agent::start(&flags);
     assert_eq!(refused(&pod, to, CLOSED..=CLOSED), 1, "the lab failed");
     // Lookups that fail later at another server, so that the agent has judged both when the second is in the history.
-    // Fewer than five may be a process that probes its own port, which gets a finding only after a grace period.
     let client = Client {
         timeout: Duration::from_millis(100),
         linger: Duration::ZERO,

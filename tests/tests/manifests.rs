@@ -133,6 +133,8 @@ fn chart_values_change_the_rendered_objects() {
             {"apiGroups": [""], "resources": ["services", "namespaces"], "verbs": ["get", "list"]},
             {"apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": ["get", "list"]},
             {"apiGroups": ["networking.k8s.io"], "resources": ["networkpolicies", "servicecidrs"], "verbs": ["get", "list"]},
+            {"apiGroups": ["apps"], "resources": ["deployments", "statefulsets", "daemonsets"], "verbs": ["get"]},
+            {"apiGroups": ["batch"], "resources": ["jobs", "cronjobs"], "verbs": ["get"]},
         ])
     );
     let pod = &only(&plain, "DaemonSet")["spec"]["template"]["spec"];

@@ -133,6 +133,46 @@ fn a_service_and_a_pod_elsewhere_have_names() {
     cluster.scene.agent.stop_cleanly();
 }
 
+#[test]
+fn annotations_declare_expected_failures() {
+    let declaring = |name: &str, text: &str| {
+        let annotations = json!({"tracer/expected-failures": text});
+        json!({"metadata": {"name": name, "annotations": annotations}})
+    };
+    let cluster = Cluster::new(|server| {
+        server.apply_service("payments", SERVICE, LONG_AGO);
+        let mut deployment = declaring("cart", "svc/payments, :http");
+        deployment["metadata"]["namespace"] = "shop".into();
+        server.apply("deployments", "uid-deployment", deployment);
+        server.apply("namespaces", "uid-shop", declaring("shop", ":4317"));
+        let mut pod = server.state().store.all("pods")[0].clone();
+        pod["metadata"]["labels"]["pod-template-hash"] = "7d9f".into();
+        pod["metadata"]["ownerReferences"] = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet",
+            "name": "cart-7d9f", "uid": "uid-replicas", "controller": true}]);
+        server.apply("pods", "uid-cart", pod);
+    });
+    let agent = &cluster.scene.agent;
+    let expected = || agent.snapshot()["node_facts"]["expected"].clone();
+    assert_eq!(expected(), Value::Null, "nothing has failed yet");
+    let requests = cluster.server.take_requests().concat();
+    assert!(!requests.contains("/namespaces/shop"), "{requests}");
+
+    let declared = json!([
+        {"pod": "shop/cart", "declared_on": "deployment shop/cart",
+         "entries": [{"service": "shop/payments", "ranges": [SERVICE]}],
+         "message": "\":http\" is ignored: expected a port from 1 to 65535"},
+        {"pod": "shop/cart", "declared_on": "namespace shop", "entries": [{"port": 4317}]},
+    ]);
+    eventually(3 * SOON, || {
+        cluster.call(&[SERVICE.to_owned()]);
+        let found = expected();
+        ensure(found == declared, || found.to_string())
+    });
+    let why = agent.why(Some("shop/cart"));
+    assert!(!tests::health::has_fault(&why), "{why}");
+    cluster.scene.agent.stop_cleanly();
+}
+
 /// The node drops packets to this port of the far pod, as an enforced policy would have it.
 #[test]
 fn a_policy_that_allows_no_such_packet_is_named() {

@@ -101,7 +101,8 @@ fn first_verdict_after_a_pause_has_the_true_counts_times_and_causes() {
             signal(agent, Signal::CONT);
 
             let verdict = agent.why(None);
-            let findings = verdict["findings"].as_array().unwrap();
+            let mut findings = verdict["findings"].as_array().unwrap().clone();
+            findings.retain(|finding| finding["cause"] != "agent-paused");
             assert_eq!(findings.len(), 1, "{verdict:#}");
             assert_eq!(findings[0]["cause"], "dns-server-error", "{verdict:#}");
             assert!(

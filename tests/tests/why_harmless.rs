@@ -10,7 +10,7 @@ use rustix::process::setpriority_process;
 use rustix::thread::gettid;
 use tests::Family;
 use tests::field::apps::Seen;
-use tests::field::causes::{CLIENT_EXIT, FALLBACK, ONE_WAY};
+use tests::field::causes::{FALLBACK, UNKNOWN};
 use tests::field::{Case, Host, replay, replay_over};
 
 /// The pace of a client.
@@ -78,7 +78,7 @@ fn exit_while_waiting(client: &Host, to: SocketAddr) {
 }
 
 #[test]
-fn clients_that_need_no_answer_are_harmless() {
+fn clients_that_need_no_answer_are_only_a_warning() {
     replay(
         ["job", "statsd", "logs", "worker", "queue"],
         |case, [job, statsd, logs, worker, queue]| {
@@ -115,7 +115,7 @@ fn a_client_that_only_sends_is_harmless(case: &Case, [job, logs]: [&Host; 2]) {
     for _ in 0..4 {
         job.call(2, logs.at(514), Seen::NoAnswer);
     }
-    case.expect_harmless(job, ONE_WAY);
+    case.expect_harmless(job, UNKNOWN);
     case.expect_no_fault(logs);
     case.expect_no_alarm();
     let labels = [("pod", job.netns.name())];
@@ -132,6 +132,6 @@ fn a_process_that_exits_while_it_waits_is_harmless(case: &Case, [worker, queue]:
             scope.spawn(|| exit_while_waiting(worker, queue.at(6379)));
         }
     });
-    case.expect_harmless(worker, CLIENT_EXIT);
+    case.expect_harmless(worker, UNKNOWN);
     case.expect_no_alarm();
 }

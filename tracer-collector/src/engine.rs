@@ -14,6 +14,7 @@ mod conntrack_full;
 mod conntrack_holders;
 pub mod destinations;
 pub mod each;
+mod expected;
 mod flows;
 mod follow_ups;
 mod last_owner;
@@ -38,7 +39,7 @@ mod translated;
 
 use std::{
     net::IpAddr,
-    sync::{Arc, Mutex, atomic::AtomicU64},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
     thread,
     time::{Duration, Instant, SystemTime},
 };
@@ -55,8 +56,8 @@ use tracer_model::{
 use self::{
     collector::{Collector, Parts},
     each::Each,
+    expected::Declarations,
     flows::Flows,
-    lifecycle::Lifecycles,
     locks::lock,
     node_facts::{Looker, Questions, Watcher},
     peer_sums::PeerSums,
@@ -66,7 +67,7 @@ use self::{
     traces::Traces,
 };
 use crate::{
-    aggregate::{Aggregate, peers::Peers},
+    aggregate::{Aggregate, past::Table, peers::Peers},
     bpf::{
         btf::{self, Btf},
         cgroup_names::Names,
@@ -104,10 +105,11 @@ pub struct Engine {
     reports: Reports,
     flows: Arc<Mutex<Flows>>,
     peer_sums: Arc<Mutex<PeerSums>>,
+    past: Arc<Mutex<Table>>,
     /// `None` if names must not be shown.
     looked_up: Option<Arc<Mutex<names::Log>>>,
     resolver: Arc<Mutex<Resolver>>,
-    lifecycles: Mutex<Lifecycles>,
+    declarations: Mutex<Declarations>,
     exposition: Latest,
     /// `None` if all pods have series.
     failing_pods: Option<Mutex<FailingPods>>,
@@ -184,15 +186,17 @@ impl Engine {
             Err(anyhow!("tracing is switched off"))
         };
         let flows = maps.take_flows().context("the flows are taken already")?;
+        let past = Arc::<Mutex<Table>>::default();
         let flows = Arc::new(Mutex::new(Flows::new(
             flows,
             resolver.clone(),
+            past.clone(),
             settings.window,
         )));
         let peer_sums = maps
             .take_peer_sums()
             .context("the sums are taken already")?;
-        let peer_sums = PeerSums::new(peer_sums, resolver.clone(), settings.window);
+        let peer_sums = PeerSums::new(peer_sums, resolver.clone(), past.clone(), settings.window);
         let peer_sums = Arc::new(Mutex::new(peer_sums));
         let each = maps
             .take_each()
@@ -213,7 +217,7 @@ impl Engine {
                 directory: directory.clone(),
             },
         );
-        let lifecycles = Lifecycles::new(resolver.clone()).into();
+        let declarations = Declarations::new(resolver.clone(), &settings.expected).into();
         reader.name_peers(hub.clone(), directory.clone(), node_facts.clone())?;
         let translations = maps.take_translations();
         reader.use_translations(translations.clone());
@@ -271,6 +275,7 @@ impl Engine {
             hub: hub.clone(),
             resolver: resolver.clone(),
             directory: directory.clone(),
+            past: past.clone(),
             report: name_report,
         };
         follower.start(settings)?;
@@ -322,9 +327,10 @@ impl Engine {
             reports,
             flows,
             peer_sums,
+            past,
             looked_up,
             resolver,
-            lifecycles,
+            declarations,
             exposition: Latest::default(),
             hub,
             findings,
@@ -385,6 +391,11 @@ impl Engine {
     /// Follows single calls on request.
     pub const fn each(&self) -> &Each {
         &self.each
+    }
+
+    /// A day of the calls of each workload. Counting waits while this is held.
+    pub fn past(&self) -> MutexGuard<'_, Table> {
+        lock(&self.past)
     }
 
     /// The state of each hook.
@@ -495,14 +506,9 @@ impl Engine {
         time.inspect(|time| thread::sleep(*time)).is_some()
     }
 
-    /// The snapshot that the history judges. The history needs flows only to recognise rollouts, which requires an API
-    /// server.
+    /// The snapshot that the history judges.
     pub fn snapshot_of(&self, report: &NodeReport) -> Snapshot {
-        if self.directory.is_some() {
-            self.whole_snapshot(report, Detail::ForVerdicts)
-        } else {
-            self.snapshot_without_flows(report, Detail::ForVerdicts)
-        }
+        self.whole_snapshot(report, Detail::ForVerdicts)
     }
 
     fn whole_snapshot(&self, report: &NodeReport, detail: Detail) -> Snapshot {
@@ -513,7 +519,10 @@ impl Engine {
                 State::Attached | State::Degraded
             )
         };
-        let mut snapshot = self.snapshot_without_flows(report, detail);
+        let mut snapshot = to_snapshot::snapshot(report, detail);
+        snapshot.node_facts.onsets.clone_from(&lock(&self.onsets));
+        snapshot.node_facts.traces = self.traces.recent();
+        report.pauses.correct(&mut snapshot, &self.hub, self.port);
         if runs(Hook::Tcp) && runs(Hook::Dns) {
             let (flows, omitted) = lock(&self.flows).now();
             (snapshot.flows, snapshot.flows_omitted) = (Some(flows), omitted);
@@ -525,16 +534,10 @@ impl Engine {
         }
         if let Some(directory) = &self.directory {
             snapshot.node_facts.lifecycle =
-                lock(&self.lifecycles).now(&snapshot, directory, self.agent.window);
+                lifecycle::of(&snapshot, &self.resolver, directory, self.agent.window);
         }
-        snapshot
-    }
-
-    fn snapshot_without_flows(&self, report: &NodeReport, detail: Detail) -> Snapshot {
-        let mut snapshot = to_snapshot::snapshot(report, detail);
-        snapshot.node_facts.onsets.clone_from(&lock(&self.onsets));
-        snapshot.node_facts.traces = self.traces.recent();
-        report.pauses.correct(&mut snapshot, &self.hub, self.port);
+        snapshot.node_facts.expected =
+            lock(&self.declarations).now(&snapshot, self.directory.as_deref());
         snapshot
     }
 

@@ -13,16 +13,14 @@ pub struct CauseId {
 /// What a cause has in common with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Trait {
-    /// A pod gives it by not being there, or by not serving. The start or end of that pod may excuse it.
+    /// A pod gives it by not being there, or by not serving. It is only a warning while that pod starts or ends.
     ServerAbsent,
-    /// A deleted Service or pod gives it. It is normal for a client that is being deleted too.
-    Deleted,
-    /// It shows no mistake in the name or the resolver, so the name may only be late.
-    NameMayAppear,
-    /// It is never part of normal work, however few calls fail.
-    NeverExpected,
-    /// It excuses a server that is away for a moment. A killed container may explain why it was.
-    BrieflyAway,
+    /// The same for a whole family: a Service or a name has no pod behind it.
+    NoServer,
+    /// It says no more than the error that the client got, so it does not make a state `fails`.
+    OnlyTheError,
+    /// It shows that one replica fails while others answer.
+    OneReplica,
     /// It knows nothing about a name but that it has no address.
     VagueName,
     /// It only guesses where packets are lost, so a trace replaces it.

@@ -5,8 +5,8 @@
 //! 2. [`symptoms`] groups the failures by kind, client and server.
 //! 3. [`locate`] finds where the calls end, and which group of calls fails.
 //! 4. [`causes`] explain each symptom.
-//! 5. `expected` recognises the failures that need no action.
-//! 6. [`link`] joins symptoms into faults, incidents and chains.
+//! 5. `corrections` finds the failures that are no failed calls.
+//! 6. [`link`] joins symptoms into faults, incidents and chains, and decides by five facts which of them give `fails`.
 //! 7. [`render`] puts the result into words, as a [`verdict`]. No decision reads those.
 //!
 //! [`query`] has the ways to ask. [`calls`] shows the evidence itself, whether a cause fits or not, and [`complaint`]
@@ -17,8 +17,8 @@ pub mod calls;
 pub mod cause_id;
 pub mod causes;
 pub mod complaint;
+mod corrections;
 pub mod evidence;
-mod expected;
 pub mod judge;
 pub mod link;
 pub mod locate;

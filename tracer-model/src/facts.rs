@@ -3,6 +3,7 @@
 
 mod daemons;
 mod destinations;
+mod expected;
 mod lifecycle;
 mod load;
 mod looks;
@@ -24,6 +25,7 @@ use crate::{
 pub use self::{
     daemons::{DAEMONS, Daemon, DaemonState},
     destinations::{Destination, MOST_RECEIVERS, Receiver},
+    expected::{Called, Declaration, Expectations, Expected},
     lifecycle::{Lifecycle, PodLife, Vacancy},
     load::{AgentPause, Evictions, Resource, Shortage},
     looks::{Egress, Holder, HostListener, HostPort, Look, LookTarget, MOST_LOOKS, TrackedCall},
@@ -62,6 +64,9 @@ pub struct NodeFacts {
     /// Pods that start or end.
     #[serde(skip_serializing_if = "Lifecycle::is_empty")]
     pub lifecycle: Lifecycle,
+    /// The failures that users have declared as expected.
+    #[serde(skip_serializing_if = "Expectations::is_empty")]
+    pub expected: Expectations,
     /// When the faults began that the history follows.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub onsets: Vec<Onset>,

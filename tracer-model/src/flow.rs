@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tracer_common::ending::Ending;
 
+use crate::past::{Counts, Past};
 use crate::protocol::{ErrorCount, ProtocolError, Protocols, known_errors};
 
 /// The period of a flow moves in this many steps, so it may begin one step before or after the window.
@@ -66,6 +67,9 @@ pub struct Flow {
     /// The pod's containers that own the sockets, if the API server names them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub containers: BTreeSet<String>,
+    /// What such calls did before. Only if some have failed, hang, or are slower than before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub past: Option<Box<Past>>,
     /// What happened.
     #[serde(flatten)]
     pub traffic: Traffic,
@@ -75,6 +79,11 @@ impl Flow {
     /// True if both ends are in the same pod.
     pub fn is_inside_pod(&self) -> bool {
         self.address.to_canonical().is_loopback() || self.last_owner.as_ref() == Some(&self.pod)
+    }
+
+    /// True if a clearly larger share of its calls fails than before.
+    pub fn fails_more(&self) -> bool {
+        (self.past.as_ref()).is_some_and(|past| past.fails_more.is_some())
     }
 
     /// The address that the pod called. `None` if it is the server.
@@ -178,6 +187,19 @@ impl Traffic {
     /// Connections that have ended or are open.
     pub fn connections(&self) -> u64 {
         self.ended().saturating_add(self.open)
+    }
+
+    /// The calls that have ended.
+    pub fn counts(&self) -> Counts {
+        let errors = [false, true].map(|of_requests| {
+            let all = self.errors.iter();
+            let own = all.filter(|of| of.error.fails_request() == of_requests);
+            own.map(|of| of.count).fold(0, u64::saturating_add)
+        });
+        Counts {
+            answer_seconds: self.answer_seconds,
+            ..Counts::of_connections(|ending| self.count(ending), self.answers, errors)
+        }
     }
 
     /// An estimate of the requests: at least one for each connection.

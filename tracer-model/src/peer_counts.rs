@@ -10,7 +10,7 @@ use std::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::flow::Side;
+use crate::{flow::Side, past::Past};
 
 #[expect(
     clippy::trivially_copy_pass_by_ref,
@@ -42,6 +42,9 @@ pub struct Connects {
     /// The longest wait of a `waiting` connect.
     #[serde(default)]
     pub longest_wait_seconds: f64,
+    /// What such calls did before. As in a flow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub past: Option<Box<Past>>,
 }
 
 impl Connects {
@@ -76,7 +79,7 @@ impl Connects {
     pub fn sum_up_after(all: &mut Vec<Self>, kept: usize) {
         let mut sums = BTreeMap::new();
         for mut own in all.split_off(kept.min(all.len())) {
-            own.called = (Ipv4Addr::UNSPECIFIED, 0).into();
+            (own.called, own.past) = ((Ipv4Addr::UNSPECIFIED, 0).into(), None);
             sums.entry((own.pod.clone(), own.pod_replaced))
                 .and_modify(|sum: &mut Self| sum.add(&own))
                 .or_insert(own);
@@ -118,6 +121,9 @@ pub struct Datagrams {
     /// The errors that the socket was given, by name, such as `ECONNREFUSED`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub errors: BTreeMap<String, u64>,
+    /// What such calls did before. As in a flow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub past: Option<Box<Past>>,
 }
 
 /// The lookups of one pod that have ended, at the server that it asked first.
@@ -145,6 +151,9 @@ pub struct ServerLookups {
     /// The mean time of those that got an answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answer_seconds: Option<f64>,
+    /// What such calls did before. As in a flow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub past: Option<Box<Past>>,
 }
 
 /// What is missing in the lists of [`Datagrams`] and [`ServerLookups`].

@@ -113,7 +113,7 @@ impl Row for Datagrams {
     }
 
     fn merge(&mut self, other: Self) {
-        (self.address, self.merged) = (Ipv4Addr::UNSPECIFIED.into(), true);
+        (self.address, self.merged, self.past) = (Ipv4Addr::UNSPECIFIED.into(), true, None);
         if self.port != other.port {
             self.port = 0;
         }
@@ -143,7 +143,7 @@ impl Row for ServerLookups {
     fn merge(&mut self, other: Self) {
         let port = Some(self.server.port()).filter(|port| *port == other.server.port());
         self.server = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port.unwrap_or(0));
-        self.merged = true;
+        (self.merged, self.past) = (true, None);
         let waited = |of: &Self| of.answer_seconds.unwrap_or_default() * of.answered as f64;
         let seconds = waited(self) + waited(&other);
         add(&mut self.lookups, other.lookups);

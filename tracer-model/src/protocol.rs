@@ -36,6 +36,14 @@ impl ProtocolError {
         })
     }
 
+    /// True if it fails one request. Otherwise it fails a whole connection.
+    pub const fn fails_request(self) -> bool {
+        matches!(
+            self.kind,
+            Kind::HttpStatus | Kind::StreamReset | Kind::GoAway
+        )
+    }
+
     /// Its class in the metrics. `None` for a client that leaves, because health checks do that too.
     pub const fn class(self) -> Option<Class> {
         Error::new(self.kind, self.code).class()

@@ -1,4 +1,4 @@
-//! The live view of `tracer top` and `kubectl tracer top`. It draws a node, a cluster and a recording, and asks nobody itself.
+//! The live view of `tracer top` and `kubectl tracer top`. It draws a node, a cluster, a recording and metrics, and asks nobody itself.
 //!
 //! A source sends [`live::Update`]s: the snapshots and events of one node, or an [`overview::Overview`] of several. The crate
 //! builds on Linux, macOS and Windows.

@@ -33,6 +33,8 @@ pub const TRACE: &str = "/api/v1/trace";
 pub const LOOK: &str = "/api/v1/look";
 /// Where an agent follows single calls.
 pub const CALLS: &str = "/api/v1/calls";
+/// Where an agent sums the calls of a period.
+pub const PAST: &str = "/api/v1/past";
 /// A healthy agent answers within milliseconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// 1,000 pods make about 2 MB.

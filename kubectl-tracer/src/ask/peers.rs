@@ -6,7 +6,10 @@ use anyhow::Result;
 use tokio::time::timeout;
 use tracer_diagnosis::{
     Answers,
-    calls::to::{Host, To},
+    calls::{
+        period,
+        to::{Host, To},
+    },
 };
 use tracer_model::{directory::Directory, flow::Side};
 
@@ -21,20 +24,40 @@ const MOST_NODES: usize = 16;
 /// For the object of `--to`.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Only these select rows at once. An object of another namespace is found only if the rows have their names.
+const fn is_address(to: &To) -> bool {
+    matches!(to.host, Host::Any | Host::Range(_))
+}
+
 impl Inquiry<'_> {
-    pub async fn describe_peers(&self, answers: &mut Answers, to: Option<&To>) -> Result<()> {
+    /// Makes a view of past calls, and then again with the names of its addresses.
+    pub async fn name_past_peers(
+        &self,
+        to: Option<&To>,
+        view: impl Fn(Option<&To>, &Directory) -> Result<period::View>,
+    ) -> Result<period::View> {
+        let mut known = self.question.directory.clone();
+        self.add_other_end(to, &mut known).await;
+        let unnamed = view(to.filter(|to| is_address(to)), &known)?.unnamed;
+        let mut names = Names::new(self.api, self.question);
+        names.add(unnamed, &mut known).await;
+        known.udp_services.extend(names.udp_services);
+        view(to, &known)
+    }
+
+    async fn add_other_end(&self, to: Option<&To>, known: &mut Directory) {
         if let Some(to) = to
             && let Ok(Some(found)) = timeout(TIMEOUT, self.read_other_end(to)).await
         {
-            let known = &mut answers.directory;
             known.hosts = unique(known.hosts.drain(..).chain(found.hosts));
             known.services.extend(found.services);
             known.udp_services.extend(found.udp_services);
         }
-        // An object of another namespace is found only if the rows have their names.
-        let selected = to
-            .filter(|to| matches!(to.host, Host::Any | Host::Range(_)))
-            .cloned();
+    }
+
+    pub async fn describe_peers(&self, answers: &mut Answers, to: Option<&To>) -> Result<()> {
+        self.add_other_end(to, &mut answers.directory).await;
+        let selected = to.filter(|to| is_address(to)).cloned();
         let view = judge(answers, move |all| all.calls(selected.as_ref())).await??;
         let mut names = Names::new(self.api, self.question);
         // The address that is asked for may have no row.

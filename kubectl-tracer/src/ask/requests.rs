@@ -30,6 +30,8 @@ const MAX_RECORDING: usize = 64 * MIB;
 const MAX_TIMELINE: usize = 4 * MIB;
 /// Most bytes of the observations in all timelines together.
 const PAST_OBSERVATIONS: usize = 16 * MIB;
+/// Most rows of past calls from all nodes together.
+const PAST_ROWS: usize = 100_000;
 /// Most `ask` lines of one node that count.
 const MOST_HINTS: usize = 16;
 
@@ -221,15 +223,29 @@ pub struct Text {
 
 impl Text {
     /// For one of so many nodes.
-    pub fn timeline(since: &str, nodes: usize) -> Self {
+    pub fn timeline((flag, time): (&str, &str), nodes: usize) -> Self {
         let share = PAST_OBSERVATIONS / nodes.max(1);
-        let arguments = ["why", "--since", since, "--output", "json"]
+        let arguments = ["why", &format!("--{flag}"), time, "--output", "json"]
             .map(str::to_owned)
             .into();
         Self {
             arguments,
             newer_flag: (share >= observation::LEAST_LIMIT)
                 .then(|| format!("--observations={share}")),
+            limit: MAX_TIMELINE,
+            concurrency: pace::MOST,
+        }
+    }
+
+    /// The calls of a period, from one of so many nodes.
+    pub fn past_calls(words: Vec<String>, nodes: usize) -> Self {
+        let first = [
+            "past".to_owned(),
+            format!("limit={}", PAST_ROWS / nodes.max(1)),
+        ];
+        Self {
+            arguments: first.into_iter().chain(words).collect(),
+            newer_flag: None,
             limit: MAX_TIMELINE,
             concurrency: pace::MOST,
         }

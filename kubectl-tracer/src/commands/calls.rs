@@ -1,26 +1,40 @@
 //! `kubectl tracer calls`: the calls of a subject, from the answers of the nodes that `why` would ask.
 
-use anyhow::Result;
-use tracer_diagnosis::calls::{text, to::To, view::View};
-use tracer_model::text::printable;
+use std::{collections::HashSet, time::SystemTime};
 
-use super::{answer::Printer, each};
+use anyhow::Result;
+use tracer_diagnosis::calls::{at::When, period, text, to::To, view::View};
+use tracer_model::{nodes::NoAnswer, owner::workload_by_name, text::printable};
+
+use super::{answer::Printer, each, why::everywhere};
 use crate::{
+    agents::Agent,
     args::{Args, Format},
-    ask::{Inquiry, judge::judge},
+    ask::{Inquiry, judge::judge, requests::Text, survey::Collector},
     error::{Usage, refuse},
     output::print,
+    subject::Subject,
 };
 
 /// Finds the mistakes that need no cluster.
 pub fn check(args: &Args) -> Result<()> {
-    match args.passed_except(&["--each", "--for", "--from", "--to"]) {
-        Some(flag @ ("--since" | "--at")) => {
-            refuse!("calls shows only the last minute. For earlier failures, use why {flag}")
-        }
-        Some(flag) => refuse!("{flag} is no flag of calls"),
-        None => each::follow_time(args).and(to(args)).map(drop),
+    let flags = ["--at", "--each", "--for", "--from", "--since", "--to"];
+    if let Some(flag) = args.passed_except(&flags) {
+        refuse!("{flag} is no flag of calls");
     }
+    let to = to(args)?;
+    if let Some((flag, time)) = args.past() {
+        let when = format!("{flag}={time}").parse::<When>();
+        let when = when.map_err(|why| Usage(format!("--{why}")))?;
+        when.range(SystemTime::now()).map_err(Usage)?;
+        if args.is_on("--each") {
+            refuse!("--each cannot be combined with --{flag}, because the past has only sums");
+        }
+        if to.is_some_and(|to| to.is_name() && to.service().is_none()) {
+            refuse!("the past has no DNS names, so --to needs an object, an address or :PORT");
+        }
+    }
+    each::follow_time(args).map(drop)
 }
 
 /// The value of `--to`.
@@ -44,6 +58,13 @@ pub fn table(view: &View, format: Format) -> String {
 pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     let (to, format) = (to(inquiry.args)?, inquiry.args.format());
     let (api, args) = (inquiry.api, inquiry.args);
+    if let Some((flag, time)) = args.past() {
+        let view = Box::pin(past(&mut inquiry, format!("{flag}={time}"), to.as_ref())).await?;
+        let target = api.target();
+        let printer = Printer { target, format };
+        let text = || view.text(format != Format::Text);
+        return printer.print_table(&view, text).await;
+    }
     if let Some(time) = each::follow_time(args)? {
         return each::follow(
             api,
@@ -66,4 +87,41 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     let target = inquiry.api.target();
     let printer = Printer { target, format };
     printer.print_table(&view, || table(&view, format)).await
+}
+
+impl Collector<String> for Vec<period::Answer> {
+    async fn take(&mut self, _: &Agent, text: String) -> Result<Result<(), NoAnswer>> {
+        let answer = serde_json::from_str(&text).map_err(|_| NoAnswer::Malformed);
+        Ok(answer.map(|answer| self.push(answer)))
+    }
+}
+
+/// The calls of a period. `when` is the word of a [`When`].
+async fn past(inquiry: &mut Inquiry<'_>, when: String, to: Option<&To>) -> Result<period::View> {
+    let (mut nodes, mut words) = everywhere(inquiry).await?;
+    let question = inquiry.question;
+    if matches!(question.subject, Subject::Node(_)) {
+        nodes = question.nodes();
+    }
+    // One pod stands for all of its workload.
+    let mut workloads = HashSet::new();
+    words.retain(|word| {
+        let workload = word.strip_prefix("pod=").and_then(workload_by_name);
+        workload.is_none_or(|name| workloads.insert(name.to_owned()))
+    });
+    let ports = (question.directory.services.iter()).chain(&question.directory.udp_services);
+    let called = ports.filter_map(|port| port.address);
+    words.extend(called.map(|at| format!("called={at}")).chain([when]));
+    let (mut survey, mut answers) = (inquiry.survey(), Vec::<period::Answer>::new());
+    let (request, limit) = (Text::past_calls(words, nodes.len()), inquiry.limit());
+    survey
+        .ask(&inquiry.agents, &nodes, &request, limit, &mut answers)
+        .await?;
+    let (nodes, word) = (survey.nodes().await, question.subject.lasting_word());
+    let pod = word.as_deref().and_then(|word| word.strip_prefix("pod="));
+    let title = period::title(&question.subject.to_string(), pod);
+    let named = inquiry.name_past_peers(to, |to, directory| {
+        period::View::of(&title, &answers, &nodes, to, directory)
+    });
+    named.await
 }

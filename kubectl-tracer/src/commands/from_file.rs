@@ -20,7 +20,7 @@ use tracer_top::{
 use super::{calls, each, top};
 use crate::{
     args::{Args, Format},
-    error::refuse,
+    error::{Exit, refuse},
     output::{formats, print},
     question::recorded,
     subject::names,
@@ -29,9 +29,9 @@ use crate::{
 pub async fn run(args: &Args) -> Result<()> {
     let allowed: &[&str] = match &*args.command {
         "why" if args.duration("--trace").is_some_and(|time| time.is_zero()) => {
-            &["--from", "--to", "--trace"]
+            &["--fail-on", "--from", "--to", "--trace"]
         }
-        "why" => &["--from", "--to"],
+        "why" => &["--fail-on", "--from", "--to"],
         "calls" => &["--each", "--from", "--to"],
         "top" => &["--from", "--color", "--once", "--sort"],
         _ => refuse!("--from is for why, calls and top"),
@@ -42,7 +42,11 @@ pub async fn run(args: &Args) -> Result<()> {
     // In another thread, so that Ctrl-C ends a read that blocks.
     let copy = args.clone();
     match &*args.command {
-        "why" => print(spawn_blocking(move || why(&copy)).await??).await,
+        "why" => {
+            let (text, stops) = spawn_blocking(move || why(&copy)).await??;
+            print(text).await?;
+            Exit::at_gate(stops)
+        }
         "calls" => print(spawn_blocking(move || calls(&copy)).await??).await,
         _ => top::recording(args, spawn_blocking(move || overview(&copy)).await??).await,
     }
@@ -88,7 +92,8 @@ fn calls(args: &Args) -> Result<String> {
     })
 }
 
-fn why(args: &Args) -> Result<String> {
+/// The text, and whether it does not pass `--fail-on`.
+fn why(args: &Args) -> Result<(String, bool)> {
     let (mut answers, mut complaint) = (load(args)?, args.complaint.clone());
     // The name of a pod or a node may have dots.
     if let Err(error) = recorded::ask(args, &mut answers) {
@@ -98,13 +103,15 @@ fn why(args: &Args) -> Result<String> {
     }
     let verdict = complaint.verdict(&answers)?;
     let wide = || text::wide(&verdict) + &text::manual(&verdict);
-    Ok(match args.format() {
+    let shown = match args.format() {
         Format::Json => formats::json(&verdict)?,
         Format::Yaml => formats::yaml(&verdict)?,
         Format::Text => styled(|| text::text(&verdict) + &text::manual(&verdict)),
         Format::Wide => styled(wide),
         Format::Markdown => formats::fenced(&wide()),
-    })
+    };
+    let stops = args.fail_on().is_some_and(|gate| gate.stops(&verdict));
+    Ok((shown, stops))
 }
 
 fn overview(args: &Args) -> Result<Box<Overview>> {

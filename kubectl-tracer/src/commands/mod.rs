@@ -132,9 +132,9 @@ fn check(args: &Args) -> Result<()> {
         (_, Format::Markdown) => refuse!("--output markdown is for why and calls"),
     }
     if args.duration("--trace").is_some_and(|time| !time.is_zero())
-        && (command != "why" || args.value("--since").is_some())
+        && (command != "why" || args.past().is_some())
     {
-        refuse!("--trace is for why without --since");
+        refuse!("--trace is for why without --since or --at");
     }
     // A flag that is ignored would let the user share names that seem redacted.
     if matches!(command, "why" | "calls")
@@ -144,6 +144,14 @@ fn check(args: &Args) -> Result<()> {
     }
     if command != "why" && !args.values("--error").is_empty() {
         refuse!("--error is for why");
+    }
+    if command != "why" && args.fail_on().is_some() {
+        refuse!("--fail-on is for why");
+    }
+    if args.value("--at").is_some()
+        && (!matches!(command, "why" | "calls") || args.value("--since").is_some())
+    {
+        refuse!("--at is for why and calls, without --since");
     }
     if command == "calls" {
         calls::check(args)?;
@@ -206,9 +214,9 @@ async fn ask_agents(
     if needs_verdict && command != "calls" && !subject.is_on_one_node() {
         check_flags_for_several_nodes(args)?;
     }
-    let is_timeline =
-        command == "why" && args.value("--since").is_some() && args.one_node_flag.is_none();
-    let question = if is_timeline {
+    let is_past =
+        matches!(command, "why" | "calls") && args.past().is_some() && args.one_node_flag.is_none();
+    let question = if is_past {
         Question::about_the_past(subject.clone(), api).await
     } else {
         Question::about(subject.clone(), api).await
@@ -221,7 +229,9 @@ async fn ask_agents(
     if !needs_verdict && command != "events" && (!is_live || args.value("--sort").is_some()) {
         question = question.about_only_pod(api).await?;
     }
-    if question.subject.is_on_one_node() && !question.pods.is_empty() {
+    // The past calls of a pod are those of its workload, on any node.
+    let is_of_workload = is_past && command == "calls";
+    if question.subject.is_on_one_node() && !question.pods.is_empty() && !is_of_workload {
         let nodes = question.nodes();
         agents.find(&nodes).await?;
         let agent = agents.on(&nodes[0]).filter(|agent| agent.is_running);
@@ -233,7 +243,7 @@ async fn ask_agents(
         if !needs_verdict
             || agent.is_none()
             || args.one_node_flag.is_some() && command != "calls"
-            || args.value("--since").is_some() && args.complaint.is_empty()
+            || args.past().is_some() && args.complaint.is_empty()
         {
             return direct::on_node(api, args, &agents, &question.subject, &nodes[0]).await;
         }
@@ -285,11 +295,11 @@ fn flags_for_prometheus(args: &Args, subject: Option<&Subject>) -> Result<Option
     })
 }
 
-/// The only node, else the cluster. A recording and a past moment need a choice.
+/// The only node, else the cluster. A recording needs a choice.
 async fn default_subject(args: &Args, agents: &mut Agents<'_>) -> Result<Subject> {
     agents.find_all().await?;
     let first = agents.any_running()?.node.clone();
-    if args.command != "record" && args.value("--at").is_none() && agents.nodes().len() > 1 {
+    if args.command != "record" && agents.nodes().len() > 1 {
         return Ok(Subject::Cluster);
     }
     if unique(agents.running().map(|agent| &agent.node)).len() > 1 {
@@ -299,9 +309,6 @@ async fn default_subject(args: &Args, agents: &mut Agents<'_>) -> Result<Subject
 }
 
 fn check_flags_for_several_nodes(args: &Args) -> Result<()> {
-    if args.value("--at").is_some() {
-        refuse!("--at is for one pod or node. For several nodes, use --since");
-    }
     if let Some(flag) = &args.one_node_flag {
         refuse!(
             "{flag} is for one pod or node, or is no flag of {}",

@@ -61,7 +61,7 @@ impl Command {
     /// `before` goes between the command and the user's flags.
     pub fn new(args: &Args, before: &[String]) -> Self {
         let name = args.command.as_str();
-        let is_timeline = args.value("--since").or(args.value("--at")).is_some();
+        let is_timeline = args.past().is_some();
         let (output, conversion) = match (args.format(), name) {
             (Format::Yaml, "events") => (Some("json"), Conversion::YamlDocuments),
             (Format::Yaml, _) => (Some("json"), Conversion::Yaml),

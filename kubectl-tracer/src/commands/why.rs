@@ -1,6 +1,6 @@
 //! `kubectl tracer why`: one verdict or one timeline from the answers of several nodes.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, bail};
 use tokio::{
@@ -9,6 +9,7 @@ use tokio::{
 };
 use tracer_diagnosis::{
     Answers,
+    calls::at::At,
     complaint::{Complaint, log::Log},
     query::{
         saved::{self, Evidence},
@@ -16,9 +17,11 @@ use tracer_diagnosis::{
     },
     render::text,
     timeline::{complaint::PastComplaint, markdown, timelines::Timelines},
+    words::{clock, rfc3339},
 };
 use tracer_model::{
     nodes::NoAnswer,
+    question::Span,
     recording::{Bundle, BundleWriter},
 };
 
@@ -32,7 +35,7 @@ use crate::{
         requests::Text,
         survey::{Collector, Survey},
     },
-    error::{Usage, refuse},
+    error::{Exit, Usage, refuse},
     output::progress::{self, Progress},
     question::unique,
 };
@@ -67,7 +70,8 @@ pub fn check_complaint(args: &Args) -> Result<()> {
         .value("--since")
         .and(args.value("--prometheus"))
         .map(|_| "--prometheus");
-    match args.one_node_flag.as_deref().or(has_timeline) {
+    let at = args.value("--at").map(|_| "--at");
+    match args.one_node_flag.as_deref().or(at).or(has_timeline) {
         Some(flag) if !args.complaint.is_empty() => {
             refuse!(
                 "{flag} cannot be combined with --error, --to or an address. For the past, use --since alone"
@@ -80,21 +84,8 @@ pub fn check_complaint(args: &Args) -> Result<()> {
 pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     let (target, format) = (inquiry.api.target(), inquiry.args.format());
     let printer = Printer { target, format };
-    if let Some(since) = inquiry.args.value("--since") {
-        let bundle = timelines(&mut inquiry, since).await?;
-        let present = Box::pin(present(&mut inquiry)).await;
-        let complaint = inquiry.args.complaint.clone();
-        let timelines =
-            spawn_blocking(move || joined(&bundle, present.as_ref(), complaint)).await??;
-        return if format == Format::Markdown {
-            printer
-                .print_markdown(&markdown::text(&timelines.page()))
-                .await
-        } else {
-            printer
-                .print(&timelines.json(), || timelines.page().text())
-                .await
-        };
+    if let Some(past) = inquiry.args.past() {
+        return Box::pin(timeline(&mut inquiry, past, &printer)).await;
     }
     let (mut survey, mut answers) = evidence(&mut inquiry).await?;
     let Inquiry {
@@ -124,7 +115,64 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     };
     printer
         .print(&verdict, || write(&verdict) + &text::manual(&verdict))
-        .await
+        .await?;
+    let gate = inquiry.args.fail_on();
+    Exit::at_gate(gate.is_some_and(|gate| gate.stops(&verdict)))
+}
+
+/// Answers `--since` and `--at`. For the latter, each agent sends only the findings of that moment.
+async fn timeline(
+    inquiry: &mut Inquiry<'_>,
+    (flag, time): (&str, &str),
+    printer: &Printer<'_>,
+) -> Result<()> {
+    let (args, now) = (inquiry.args, SystemTime::now());
+    let moment = (flag == "at").then(|| time.parse::<At>()?.range(now));
+    let moment = (moment.transpose()).map_err(|why| Usage(format!("--at: {why}")))?;
+    let since = match moment {
+        Some([start, _]) => format!("{}s", now.duration_since(start)?.as_secs() + 1),
+        None => time.to_owned(),
+    };
+    let Ok(span) = since.parse::<Span>() else {
+        refuse!("--{flag} can go back at most 30d");
+    };
+    let bundle = timelines(inquiry, (flag, time), &since).await?;
+    let present = match moment {
+        Some(_) => None,
+        None => Box::pin(present(inquiry)).await,
+    };
+    let (complaint, gate) = (args.complaint.clone(), args.fail_on());
+    let (timelines, stops) = spawn_blocking(move || {
+        let timelines = joined(&bundle, present.as_ref(), complaint)?;
+        let Some(gate) = gate else {
+            return anyhow::Ok((timelines, false));
+        };
+        let verdict = present.and_then(|all| all.verdict().ok());
+        let stops = gate.stops_timeline(&timelines.json())?
+            || moment.is_none() && gate.stops_since(verdict.as_ref(), now - span.0);
+        Ok((timelines, stops))
+    })
+    .await??;
+    let page = || {
+        let mut page = timelines.page();
+        if let Some([start, _]) = moment {
+            let start = clock(start, SystemTime::UNIX_EPOCH);
+            page.title = format!("{}, at {start}", inquiry.question.subject);
+        }
+        page
+    };
+    if printer.format == Format::Markdown {
+        printer.print_markdown(&markdown::text(&page())).await?;
+    } else if let Some(range) = moment {
+        let mut json = serde_json::to_value(timelines.json())?;
+        for (field, time) in ["since", "time"].into_iter().zip(range) {
+            json[field] = rfc3339(time).into();
+        }
+        printer.print(&json, || page().text()).await?;
+    } else {
+        printer.print(&timelines.json(), || page().text()).await?;
+    }
+    Exit::at_gate(stops)
 }
 
 /// The observations, with a trace if calls are being lost. With `--trace`, it waits for a first failure.
@@ -164,14 +212,20 @@ impl Collector<String> for BundleWriter<Vec<u8>> {
     }
 }
 
-/// The histories of all nodes, as a bundle: deleted pods and the cause may have been anywhere.
-async fn timelines(inquiry: &mut Inquiry<'_>, since: &str) -> Result<String> {
+/// The nodes and the words of a question about the past: deleted pods and the cause may have been anywhere.
+pub async fn everywhere(inquiry: &mut Inquiry<'_>) -> Result<(Vec<String>, Vec<String>)> {
     let first = inquiry.first_nodes().await?;
     inquiry.agents.find_all().await?;
     let nodes = unique(first.into_iter().chain(inquiry.agents.nodes()));
+    let words = inquiry.question.words().into_iter();
+    let lasting = inquiry.question.subject.lasting_word();
+    Ok((nodes, unique(words.chain(lasting))))
+}
+
+/// The histories of all nodes, as a bundle that goes back by `since`.
+async fn timelines(inquiry: &mut Inquiry<'_>, past: (&str, &str), since: &str) -> Result<String> {
+    let (nodes, words) = everywhere(inquiry).await?;
     let (question, mut survey) = (inquiry.question, inquiry.survey());
-    let words = question.words().into_iter();
-    let words = unique(words.chain(question.subject.lasting_word()));
     let mut bundle = BundleWriter::new(
         Vec::new(),
         &question.subject.to_string(),
@@ -182,7 +236,7 @@ async fn timelines(inquiry: &mut Inquiry<'_>, since: &str) -> Result<String> {
         .ask(
             &inquiry.agents,
             &nodes,
-            &Text::timeline(since, nodes.len()),
+            &Text::timeline(past, nodes.len()),
             inquiry.limit(),
             &mut bundle,
         )

@@ -8,7 +8,7 @@ use crate::{
     agents::{self, NoAccess},
     api::{Api, ApiError},
     args::Args,
-    error::refuse,
+    error::{Exit, refuse},
     notices::{self, Answer},
     output::say,
     subject::Subject,
@@ -75,7 +75,10 @@ fn flag_for_agents(args: &Args) -> Option<&str> {
         .complaint
         .is_subject
         .then_some("an address or a DNS name");
-    args.one_node_flag.as_deref().or(prometheus).or(complaint)
+    let at = args.value("--at").map(|_| "--at");
+    (args.one_node_flag.as_deref().or(at))
+        .or(prometheus)
+        .or(complaint)
 }
 
 async fn answer(api: &Api, args: &Args, subject: &Subject) -> Result<Answer> {
@@ -94,5 +97,7 @@ async fn show(api: &Api, args: &Args, answer: &Answer) -> Result<()> {
     let (target, format) = (api.target(), args.format());
     Printer { target, format }
         .print(answer, || answer.text())
-        .await
+        .await?;
+    // Events cannot show that all is well.
+    Exit::at_gate(args.fail_on().is_some())
 }

@@ -3,7 +3,7 @@
 
 use anyhow::{Result, bail, ensure};
 use serde_json::{Map, Value};
-use tracer_diagnosis::calls::to::To;
+use tracer_diagnosis::calls::{at::At, to::To};
 use tracer_model::{event, question::Span};
 
 use super::tools::{DEFAULT_EVENTS, MOST_EVENTS, Tool};
@@ -65,8 +65,15 @@ impl Arguments {
                     format!("a text of at most {LONGEST_ERROR} bytes"),
                 ),
                 "all_namespaces" => (value.is_boolean(), "true or false".to_owned()),
+                "at" => (
+                    text.is_some_and(|text| text.parse::<At>().is_ok()),
+                    "a time in UTC, such as 13:35 or 2026-12-21T13:35".to_owned(),
+                ),
                 "since" => (
-                    text.is_some_and(|text| text.parse::<Span>().is_ok()),
+                    text.is_some_and(|text| {
+                        text.parse::<Span>().is_ok()
+                            || tool == Tool::Calls && text.parse::<At>().is_ok()
+                    }),
                     "a time range of at most 30d, such as 30m or 2h".to_owned(),
                 ),
                 "kind" => (
@@ -119,6 +126,8 @@ impl Arguments {
             None if !first.contains('.') => true,
             _ => rest.contains('/'),
         });
+        let at = self.text("at");
+        let default_since = self.tool.default_since().filter(|_| at.is_none());
         let flags = [
             (
                 "namespace",
@@ -128,7 +137,8 @@ impl Arguments {
             ("selector", selector),
             ("all-namespaces", is_everywhere.then_some("true")),
             ("node", self.text("node")),
-            ("since", self.text("since").or(self.tool.default_since())),
+            ("since", self.text("since").or(default_since)),
+            ("at", at),
             ("kind", self.text("kind")),
             ("to", self.text("to")),
             ("error", self.text("error")),

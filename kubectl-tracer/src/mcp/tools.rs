@@ -55,6 +55,7 @@ impl Tool {
                 "all_namespaces",
                 "node",
                 "since",
+                "at",
                 "error",
                 "to",
             ],
@@ -66,6 +67,8 @@ impl Tool {
                 "selector",
                 "all_namespaces",
                 "node",
+                "since",
+                "at",
                 "to",
             ],
         }
@@ -156,6 +159,10 @@ impl Tool {
             "to" => text(
                 "Only this other end: svc/NAME, a name, an address or a range, each with an optional :PORT, or :PORT alone",
             ),
+            "since" if self == Self::Calls => text(
+                "Sums of up to a day instead: how far back, such as 2h, or from when, such as 13:35 (UTC)",
+            ),
+            "at" => text("Instead of `since`: one minute, such as 13:35 (UTC)"),
             "since" => {
                 json!({"type": "string", "description": "How far back, such as 30m or 2h", "default": self.default_since()})
             }
@@ -229,7 +236,7 @@ fn verdict() -> Value {
             "hit": texts("Who is hit, and how often"),
             "pods": texts("NAMESPACE/NAME"),
             "hop": text("Where the path is broken"),
-            "weight": text("node, elsewhere or omen (an early warning); few and past need no action"),
+            "weight": text("node, elsewhere or omen (an early warning); noted (calls fail, but no fact shows an outage); past needs no action"),
             "since": text("The first failure, RFC 3339"),
             "over": flag("True if the failures have stopped"),
             "changed": list("What changed shortly before", &line),
@@ -242,13 +249,13 @@ fn verdict() -> Value {
     answer(
         &["health", "findings"],
         json!({
-            "health": text("fine; fails_elsewhere (calls fail); warning (see `findings` or `doubts`); sick (the node drops or misroutes packets, a pod's socket overflows, or a kernel table is too small); unknown (no evidence)"),
+            "health": text("fine; fails_elsewhere (calls fail, and a fact shows an outage); warning (other failed or slow calls, or a fault that is over: see `findings` or `doubts`); sick (the node drops or misroutes packets, a pod's socket overflows, or a kernel table is too small); unknown (no evidence)"),
             "complete": flag("False if evidence is missing"),
             "source": text("kubernetes_events if the user may not ask the agents. Such findings are not verified"),
             "complaint": {"type": "object", "description": "With `error` or `to`: how many calls have `matched`, and the `matches`. Those that have not `failed` may be harmless"},
             "findings": list("The worst first", &finding),
             "findings_omitted": number("How many more there are"),
-            "doubts": texts("Calls that did not succeed, and may be harmless"),
+            "doubts": texts("Calls that failed, although no fact shows an outage"),
             "summary": text("Without a fault in findings: what was seen"),
             "unknown": texts("What this answer cannot show"),
             "ask_platform_team": text("The question for someone who may ask the agents"),
@@ -264,7 +271,7 @@ fn calls() -> Value {
             "peer": text("The other end"),
             "served": number("Calls that got an answer, or needed none"),
             "waiting": number("Connects and requests that are still open"),
-            "failed": number("Calls that failed without an excuse. For UDP: datagrams that were dropped or got an error"),
+            "failed": number("Calls that failed or were given up. For UDP: datagrams that were dropped or got an error"),
             "endings": list("How the calls ended, each with what they have in common", &json!({"type": "object"})),
         }),
     );

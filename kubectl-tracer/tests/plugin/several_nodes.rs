@@ -326,6 +326,41 @@ fn timelines_of_several_nodes_are_joined() {
 }
 
 #[test]
+fn a_moment_is_asked_on_all_nodes_and_sets_the_exit_code() {
+    let cluster = with_nodes(2);
+    cluster.answer_with(|exec| {
+        let entry = json!({"time": "2026-01-01T11:30:00Z", "severity": "warning", "rule": "connects-fail", "sentence": "it fails"});
+        let history = json!({"node": exec.pod, "time": NOW, "since": "2025-01-01T00:00:00Z", "entries": [entry]});
+        Reply::new(format!("{history}\n"), End::Code(0))
+    });
+    let text = cluster.text("why -A --at 13:35 --fail-on sick");
+    assert!(text.contains("13:35:00 UTC"), "{text}");
+    assert!(cluster.execs()[1].starts_with("n2: why --at 13:35"));
+    let stopped = cluster.run("why -A --at 13:35 --fail-on fails");
+    assert_eq!(stopped.assert(3, "").stdout, text);
+}
+
+#[test]
+fn past_calls_of_a_pod_are_summed_over_all_nodes() {
+    let cluster = with_nodes(3);
+    cluster.answer_with(|exec| {
+        let row = json!({
+            "workload": "shop/web", "side": "client", "transport": "tcp", "address": "127.0.0.1:80",
+            "via_proxy": false, "since": NOW, "until": NOW, "answered": 600, "failed": 4,
+        });
+        let answer = json!({"node": exec.pod, "time": NOW, "range": [NOW, NOW], "rows": [row], "rows_omitted": 0});
+        if exec.pod == "n3" {
+            return failing(2, "error: unrecognized subcommand 'past'");
+        }
+        Reply::new(format!("{answer}\n"), End::Code(0))
+    });
+    let text = cluster.text("calls shop/web-1 --since 2h");
+    for part in ["all pods of shop/web", "incomplete", "on n3", "1,200"] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+}
+
+#[test]
 fn an_agent_that_keeps_no_observations_is_asked_again_without_them() {
     let cluster = with_nodes(2);
     cluster.answer_with(|exec| {

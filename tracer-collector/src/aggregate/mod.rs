@@ -7,6 +7,7 @@ pub mod figures;
 pub mod forecast;
 pub mod history;
 pub mod ledger;
+pub mod past;
 pub mod peers;
 pub mod pressure;
 #[cfg(test)]

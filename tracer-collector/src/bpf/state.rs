@@ -8,6 +8,7 @@
 //! DIR/schema-N/programs/BUILD/NAME  the programs: the next agent of the same build takes them over
 //! DIR/schema-N/memory               the owners of the counters (`engine/memory.rs`), see [`blob`]
 //! DIR/schema-N/observations         the evidence of the latest faults (`history/observations.rs`), likewise
+//! DIR/schema-N/past                 a day of calls (`aggregate/past.rs`), if there is no history file; likewise
 //! DIR/findings                      what was wrong, and when (`history/`), see [`blob`]
 //! DIR/findings_seen                 when an agent last looked, likewise
 //! DIR/resets                        how often any of it was unusable
@@ -298,9 +299,10 @@ impl StateDir {
         blob::write(&self.folder.join("memory"), memory)
     }
 
-    /// Where the history of findings is: its file, and that of the time at which an agent last looked.
-    pub fn findings(&self) -> [PathBuf; 2] {
-        FINDINGS.map(|name| self.root.join(name))
+    /// Where the history of findings is: its file, that of the time at which an agent last looked, and that of the past of the calls.
+    pub fn findings(&self) -> [PathBuf; 3] {
+        let [findings, seen] = FINDINGS.map(|name| self.root.join(name));
+        [findings, seen, self.folder.join("past")]
     }
 
     /// Where the evidence of the latest faults is. Every version removes this folder when it detaches.

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     net::SocketAddr,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use foldhash::HashMap;
@@ -14,9 +14,14 @@ use tracer_common::{
     exchange::since,
     tcp::{Outcome, RESULTS},
 };
-use tracer_model::{owner::Owner, peer_counts::Connects};
+use tracer_model::{
+    owner::Owner,
+    past::{Counts, Transport},
+    peer_counts::Connects,
+};
 
 use crate::{
+    aggregate::past::{Peer, Table, Wait},
     bpf::{address::address, maps::FlowMap},
     host::clock::monotonic,
     pods::{Identity, Resolver, When},
@@ -38,11 +43,19 @@ struct Entry {
     seen: Instant,
     /// For each step with failures: its start, and the totals before it.
     steps: VecDeque<(Instant, [u64; RESULTS])>,
+    /// The failures that the past has.
+    booked: u64,
 }
 
 impl FailedConnects {
     /// Reads the map. The window moves in steps of this length.
-    pub fn read(&mut self, map: &FlowMap, resolver: &Resolver, [window, step]: [Duration; 2]) {
+    pub fn read(
+        &mut self,
+        map: &FlowMap,
+        resolver: &Resolver,
+        past: &mut Table,
+        [window, step]: [Duration; 2],
+    ) {
         let now = Instant::now();
         map.each_connects(|place, connects| {
             let entry = self.0.entry((place, connects.created_ns));
@@ -51,6 +64,7 @@ impl FailedConnects {
                 latest: connects::Connects::default(),
                 seen: now,
                 steps: VecDeque::new(),
+                booked: 0,
             });
             if connects.results != entry.latest.results
                 && entry.steps.back().is_none_or(|(at, _)| now >= *at + step)
@@ -69,19 +83,28 @@ impl FailedConnects {
                 let found = resolver.resolve(&identity, When::at(now));
                 entry.owner = found.or(entry.owner.take());
             }
+            let failed = entry.failed().saturating_sub(entry.booked);
+            if let Some(owner) = entry.owner.as_ref().filter(|_| failed > 0) {
+                let (peer, calls) = (
+                    Peer::server(Transport::Tcp, entry.called()),
+                    Counts::failed(failed),
+                );
+                past.add(&owner.to_string(), peer, (calls, 0.0), SystemTime::now());
+                entry.booked += failed;
+            }
             entry.seen == now
         });
     }
 
-    /// Leaves out of the window what has been read so far.
+    /// Leaves out of the window and the past what has been read so far.
     pub fn forget_counts(&mut self) {
         for entry in self.0.values_mut() {
-            entry.steps = VecDeque::new();
+            (entry.steps, entry.booked) = (VecDeque::new(), entry.failed());
         }
     }
 
     /// The connects of the window, at the last reading.
-    pub fn all(&self, resolver: &Resolver) -> Vec<Connects> {
+    pub fn all(&self, resolver: &Resolver, past: &Table) -> Vec<Connects> {
         let mut sums = BTreeMap::new();
         for entry in self.0.values().filter(|entry| entry.is_current()) {
             if let Some(own) = entry.connects(resolver) {
@@ -90,11 +113,27 @@ impl FailedConnects {
                     .or_insert(own);
             }
         }
-        most_important(sums.into_values().collect(), MOST)
+        let mut all = most_important(sums.into_values().collect(), MOST);
+        for own in &mut all {
+            let row = (&*own.pod, Peer::server(Transport::Tcp, own.called));
+            own.past = past.of(row, true, Wait::default(), SystemTime::now());
+        }
+        all
     }
 }
 
 impl Entry {
+    fn called(&self) -> SocketAddr {
+        SocketAddr::new(
+            address(self.latest.family, self.latest.address),
+            self.latest.port,
+        )
+    }
+
+    fn failed(&self) -> u64 {
+        self.latest.results.iter().sum()
+    }
+
     fn waiting(&self) -> Waiting {
         let waiting = self.latest.waiting;
         let age = since(monotonic().as_millis() as u32, waiting.looked_at);
@@ -118,7 +157,8 @@ impl Entry {
         Some(Connects {
             pod: owner.to_string(),
             pod_replaced: resolver.is_replaced(owner),
-            called: SocketAddr::new(address(latest.family, latest.address), latest.port),
+            called: self.called(),
+            past: None,
             failed: failed.collect(),
             waiting: waiting.all.into(),
             overdue: waiting.overdue.into(),
@@ -154,6 +194,7 @@ mod tests {
             failed: [("refused".to_owned(), 1)].into(),
             waiting: 0,
             overdue: 0,
+            past: None,
             longest_wait_seconds: 0.0,
         };
         let scan = (10..100).map(|port| refused("a/scanner", port));

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::IpAddr,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use foldhash::{HashMap, HashMapExt as _};
@@ -18,12 +18,14 @@ use tracer_common::{
 use tracer_model::{
     flow::{Flow, STEPS, Side, Traffic},
     owner::Owner,
+    past::{self, Transport},
     peer_counts::Connects,
     protocol::{ErrorCount, ProtocolError, Protocols},
 };
 
 use super::{connects::FailedConnects, locks::lock, round_trip::RoundTrip};
 use crate::{
+    aggregate::past::{Peer, Table, Wait},
     bpf::{address::address, maps::FlowMap},
     host::clock::monotonic,
     pods::{Identity, Resolver, When},
@@ -40,6 +42,7 @@ const MOST: usize = 2_000;
 pub struct Flows {
     map: FlowMap,
     resolver: Arc<Mutex<Resolver>>,
+    past: Arc<Mutex<Table>>,
     window: Duration,
     read_at: Option<Instant>,
     /// By position in the map and time of creation.
@@ -63,6 +66,20 @@ struct Entry {
     /// The errors of each step, with its start.
     errors: Vec<(Instant, ErrorCount)>,
     changed: Instant,
+    booked: Booked,
+}
+
+/// What the past needs of a flow besides the kernel's totals.
+#[derive(Default)]
+struct Booked {
+    /// All its errors: those that fail connections, and those that fail requests.
+    errors: [u64; 2],
+    /// The calls that the past has.
+    calls: past::Counts,
+    /// Their answers, and the milliseconds of those.
+    answers: [u64; 2],
+    /// The longest wait at the last reading.
+    waited_ms: u32,
 }
 
 /// The flows of all containers of a pod to one peer.
@@ -87,11 +104,17 @@ struct Sum {
 type Key = (Arc<Owner>, Side, IpAddr, u16, bool);
 
 impl Flows {
-    /// Counts that an earlier agent left in the map do not count for the window.
-    pub fn new(map: FlowMap, resolver: Arc<Mutex<Resolver>>, window: Duration) -> Self {
+    /// Counts that an earlier agent left in the map count neither for the window nor for the past.
+    pub fn new(
+        map: FlowMap,
+        resolver: Arc<Mutex<Resolver>>,
+        past: Arc<Mutex<Table>>,
+        window: Duration,
+    ) -> Self {
         let mut flows = Self {
             map,
             resolver,
+            past: Arc::default(),
             window,
             read_at: None,
             entries: HashMap::new(),
@@ -104,8 +127,9 @@ impl Flows {
         for entry in flows.entries.values_mut() {
             entry.steps = VecDeque::new();
             entry.errors = Vec::new();
+            entry.take_calls();
         }
-        flows
+        Self { past, ..flows }
     }
 
     /// Reads the map if that is due.
@@ -191,6 +215,7 @@ impl Flows {
                 steps: VecDeque::new(),
                 round_trip: RoundTrip::default(),
                 changed: now,
+                booked: Booked::default(),
             });
             if flow.counts != entry.latest.counts {
                 if entry.steps.back().is_none_or(|(at, ..)| now >= *at + step) {
@@ -216,8 +241,9 @@ impl Flows {
         });
         self.read_errors(now);
         let resolver = lock(&self.resolver);
+        let (mut past, time) = (lock(&self.past), SystemTime::now());
         self.connects
-            .read(&self.map, &resolver, [self.window, step]);
+            .read(&self.map, &resolver, &mut past, [self.window, step]);
         self.entries.retain(|_, entry| {
             entry.errors.retain(|(at, _)| now < *at + self.window);
             entry.steps.retain(|(at, ..)| now < *at + self.window);
@@ -238,6 +264,12 @@ impl Flows {
                 && let Some(owner) = &entry.owner
             {
                 entry.container = resolver.container(owner, entry.latest.owner.cgroup_id);
+            }
+            if let Some(key) = entry.key().filter(|_| entry.is_current()) {
+                let calls = entry.take_calls();
+                if calls.0.all() > 0 {
+                    past.add(&key.0.to_string(), peer(&key), calls, time);
+                }
             }
             entry.seen == now
         });
@@ -269,13 +301,14 @@ impl Flows {
                 Some((_, counted)) => counted.count += count,
                 None => entry.errors.push((start, ErrorCount { error, count })),
             }
+            entry.booked.errors[usize::from(error.fails_request())] += count;
             entry.changed = now;
         });
     }
 
     /// The failed and waiting connects of the window, as [`Self::now`] has read them.
     pub fn connects(&self) -> Vec<Connects> {
-        self.connects.all(&lock(&self.resolver))
+        self.connects.all(&lock(&self.resolver), &lock(&self.past))
     }
 
     /// The flows of the window. If there are too many, each pod keeps those with the most failures, then its busiest ones.
@@ -297,31 +330,46 @@ impl Flows {
                     .add(entry, onset);
             }
         }
-        let flow =
-            |(((owner, side, address, port, via_proxy), pod_replaced), sum): ((Key, bool), Sum)| {
-                let used = sum.changed.filter(|_| sum.open.all == 0);
-                let other = resolver.owner_since(&address, used.unwrap_or_else(Instant::now));
-                Flow {
-                    pod: owner.to_string(),
-                    pod_replaced,
-                    side,
-                    address,
-                    port,
-                    last_owner: other.map(|pod| pod.to_string()),
-                    via_proxy,
-                    traffic: Traffic {
-                        age_seconds: (sum.age < self.window)
-                            .then(|| sum.age.as_millis() as f64 / 1e3),
-                        ..sum.traffic()
-                    },
-                    containers: sum.containers,
-                }
+        let (past, now) = (lock(&self.past), SystemTime::now());
+        let flow = |((key, pod_replaced), sum): ((Key, bool), Sum)| {
+            let (pod, traffic) = (key.0.to_string(), sum.traffic());
+            let (_, side, address, port, via_proxy) = key;
+            let used = sum.changed.filter(|_| sum.open.all == 0);
+            let other = resolver.owner_since(&address, used.unwrap_or_else(Instant::now));
+            let wait = Wait {
+                calls: traffic.waiting,
+                seconds: traffic.longest_wait_seconds,
             };
+            Flow {
+                past: past.of((&pod, peer(&key)), traffic.counts().failed > 0, wait, now),
+                pod,
+                pod_replaced,
+                side,
+                address,
+                port,
+                last_owner: other.map(|pod| pod.to_string()),
+                via_proxy,
+                traffic: Traffic {
+                    age_seconds: (sum.age < self.window).then(|| sum.age.as_millis() as f64 / 1e3),
+                    ..traffic
+                },
+                containers: sum.containers,
+            }
+        };
         let omitted = sums.len().saturating_sub(MOST) as u64;
         (
             most_important(sums.into_iter().map(flow).collect(), MOST),
             omitted,
         )
+    }
+}
+
+fn peer(&(_, side, address, port, via_proxy): &Key) -> Peer {
+    Peer::Socket {
+        side,
+        transport: Transport::Tcp,
+        at: (address, port).into(),
+        via_proxy,
     }
 }
 
@@ -348,6 +396,30 @@ fn most_important(mut flows: Vec<Flow>, most: usize) -> Vec<Flow> {
 }
 
 impl Entry {
+    /// The calls that have ended since the last time, and the seconds of a wait that has ended with them.
+    fn take_calls(&mut self) -> (past::Counts, f64) {
+        let (totals, waiting_ms) = (&self.latest.counts, self.open().longest_ms);
+        let booked = &mut self.booked;
+        let ended = |ending| totals.endings[ending as usize];
+        let all = past::Counts::of_connections(ended, totals.answers, booked.errors);
+        let answers = [totals.answers, totals.answer_ms];
+        let [count, ms] = [0, 1].map(|at| answers[at].saturating_sub(booked.answers[at]));
+        // An answer that was booked may still break off. A later one then makes up for it.
+        let calls = past::Counts {
+            answered: all.answered.saturating_sub(booked.calls.answered),
+            failed: all.failed.saturating_sub(booked.calls.failed),
+            answer_seconds: (count > 0).then(|| ms as f64 / count as f64 / 1e3),
+        };
+        (booked.calls, booked.answers) = (booked.calls.plus(calls), answers);
+        let waited_ms = std::mem::replace(&mut booked.waited_ms, waiting_ms);
+        let ended_ms = match calls.failed {
+            0 if waiting_ms >= waited_ms => 0,
+            0 => waited_ms,
+            _ => waited_ms.max(self.latest.gave_up_ms.into()),
+        };
+        (calls, f64::from(ended_ms) / 1e3)
+    }
+
     fn timeouts(&self) -> u64 {
         self.steps.front().map_or(0, |(.., before)| {
             self.latest.caller.timeouts.wrapping_sub(*before).into()
@@ -500,6 +572,7 @@ mod tests {
             round_trip: RoundTrip::default(),
             errors: Vec::new(),
             changed: start,
+            booked: Booked::default(),
         };
         assert_eq!(entry.first_timeout(), Some(at(1)));
         assert_eq!(
@@ -517,6 +590,7 @@ mod tests {
             address: [10, 0, 0, 1].into(),
             port,
             last_owner: None,
+            past: None,
             via_proxy: false,
             containers: BTreeSet::new(),
             traffic: Traffic {

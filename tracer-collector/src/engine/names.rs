@@ -20,7 +20,7 @@ use std::{
     net::SocketAddr,
     sync::{Arc, Mutex},
     thread,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context as _, Result};
@@ -29,6 +29,7 @@ use tracer_common::dns::{Key, LOST, Reply, SKIPPED};
 use tracer_model::{
     event::{Details, Event, KernelName, NoAddress, Unresolved},
     owner::Owner,
+    past::Counts,
 };
 
 pub use self::log::Log;
@@ -42,6 +43,7 @@ use self::{
 use super::{clues::Clues, locks::lock, memory::Memory};
 use crate::{
     aggregate::{
+        past::{Table, Wait},
         queries::Asker,
         searches::{Decided, DnsName, Miss, Searches},
     },
@@ -91,6 +93,8 @@ pub struct Parts {
     pub directory: Option<Arc<Directory>>,
     /// Shared with the engine. `None` if names must not be shown.
     pub log: Option<Arc<Mutex<Log>>>,
+    /// Gets the lookups of each name.
+    pub past: Arc<Mutex<Table>>,
     /// Where the results go.
     pub report: watch::Sender<Arc<NameReport>>,
 }
@@ -240,6 +244,22 @@ impl Worker {
         if let Some(log) = &self.parts.log {
             lock(log).add(answer, &name, &mut self.clients);
         }
+        if answer.reply == Reply::Address {
+            let answered = Counts {
+                answered: 1,
+                ..Counts::default()
+            };
+            self.add_to_past(answer.head.key, &name, answered);
+        }
+    }
+
+    fn add_to_past(&mut self, client: Key, name: &DnsName, lookups: Counts) {
+        let (pod, mut past) = (
+            self.clients.owner(client).to_string(),
+            lock(&self.parts.past),
+        );
+        let row = past.name(&pod, &name.to_string());
+        past.add(&pod, row, (lookups, 0.0), SystemTime::now());
     }
 
     /// The address that a client asked, if a socket-level load balancer has sent its query to this backend.
@@ -274,6 +294,7 @@ impl Worker {
                     if miss.name.count() > 1 || miss.answer != NoAddress::Nxdomain {
                         self.servers.note_miss(miss.server, now_ns());
                     }
+                    self.add_to_past(key, &miss.name, Counts::failed(miss.lookups));
                     let owner = self.clients.owner(key);
                     let report = self.parts.reports.borrow().clone();
                     if self.pods.add(&owner, &miss, &report) {
@@ -377,6 +398,11 @@ impl Worker {
         (names.facts.queries, names.facts.paths) =
             self.sampler.step(samples, &report, &mut self.clients);
         names.skipped = self.parts.answers.missed(SKIPPED) + self.lost;
+        for name in &mut names.facts.missing {
+            let past = lock(&self.parts.past);
+            let row = (&*name.pod, past.name(&name.pod, &name.qname));
+            name.past = past.of(row, true, Wait::default(), SystemTime::now());
+        }
         if self.redact_names {
             names.facts.redact();
         }

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     net::SocketAddr,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use foldhash::{HashMap, HashMapExt as _};
@@ -20,6 +20,7 @@ use tracer_model::{
     flow::STEPS,
     flow::Side,
     owner::Owner,
+    past::{Counts, Transport},
     peer_counts::{Datagrams, ServerLookups},
     peer_rows,
     snapshot::Snapshot,
@@ -27,6 +28,7 @@ use tracer_model::{
 
 use super::{flows::INTERVAL, locks::lock};
 use crate::{
+    aggregate::past::{Peer, Table, Wait},
     bpf::{address::address, maps::PeerSumMap},
     pods::{Identity, Resolver, When},
 };
@@ -44,6 +46,7 @@ const FEWEST_OF_CONTAINER: usize = 16;
 pub struct PeerSums {
     map: PeerSumMap,
     resolver: Arc<Mutex<Resolver>>,
+    past: Arc<Mutex<Table>>,
     window: Duration,
     read_at: Instant,
     /// By position in the map: the generation and the totals at the last reading.
@@ -58,6 +61,8 @@ pub struct PeerSums {
 struct Recent {
     owner: Option<Arc<Owner>>,
     steps: Steps,
+    /// What the past does not have yet, because the owner is not known.
+    unbooked: Sums,
 }
 
 /// For each step of the window that has any counts: its start, and those counts.
@@ -88,7 +93,12 @@ impl Steps {
 
 impl PeerSums {
     /// Counts that an earlier agent left in the map do not count for the window.
-    pub fn new(map: PeerSumMap, resolver: Arc<Mutex<Resolver>>, window: Duration) -> Self {
+    pub fn new(
+        map: PeerSumMap,
+        resolver: Arc<Mutex<Resolver>>,
+        past: Arc<Mutex<Table>>,
+        window: Duration,
+    ) -> Self {
         let mut totals = HashMap::new();
         map.each(|place, entry| {
             totals.insert(place, (entry.generation, entry.sums));
@@ -97,6 +107,7 @@ impl PeerSums {
             lost: (map.lost().unwrap_or_default(), Steps::default()),
             map,
             resolver,
+            past,
             window,
             read_at: Instant::now(),
             totals,
@@ -137,6 +148,7 @@ impl PeerSums {
             }
             let recent = self.keys.entry(key).or_default();
             recent.steps.add(&added, now, window);
+            recent.unbooked.add(&added);
         });
         let (before, steps) = &mut self.lost;
         steps.expire(now, window);
@@ -145,7 +157,14 @@ impl PeerSums {
             *before = lost;
         }
         let resolver = lock(&self.resolver);
-        for (key, Recent { owner, .. }) in &mut self.keys {
+        let mut new: BTreeMap<_, Row> = BTreeMap::new();
+        for (
+            key,
+            Recent {
+                owner, unbooked, ..
+            },
+        ) in &mut self.keys
+        {
             // A static pod goes on under another uid if its mirror in the API is recreated.
             if owner
                 .as_ref()
@@ -155,6 +174,19 @@ impl PeerSums {
                     Identity::local(Some(key.owner.cgroup_id), key.owner.net_cookie, key.netns());
                 *owner = resolver.resolve(&identity, When::at(now)).or(owner.take());
             }
+            if let Some(owner) = owner.as_ref().filter(|_| *unbooked != Sums::default()) {
+                let row = new.entry((owner.to_string(), key.kind(), peer_of(key)));
+                row.or_default().add(key.error(), &std::mem::take(unbooked));
+            }
+        }
+        let mut past = lock(&self.past);
+        for ((pod, kind, at), row) in new {
+            past.add(
+                &pod,
+                peer(kind, at),
+                (row.calls(kind), 0.0),
+                SystemTime::now(),
+            );
         }
     }
 
@@ -166,36 +198,41 @@ impl PeerSums {
             let Some(owner) = &recent.owner else {
                 continue;
             };
-            let peer = key.peer();
-            let peer = SocketAddr::new(address(peer.family, peer.address), peer.port);
-            let row = rows.entry((owner, key.kind(), key.is_merged(), peer));
+            let row = rows.entry((owner, key.kind(), key.is_merged(), peer_of(key)));
             row.or_default().add(key.error(), &recent.steps.sum());
         }
         let (mut datagrams, mut lookups) = (Vec::new(), Vec::new());
         let resolver = lock(&self.resolver);
-        for ((owner, kind, merged, peer), row) in rows {
+        let table = lock(&self.past);
+        for ((owner, kind, merged, at), row) in rows {
             let (pod, pod_replaced) = (owner.to_string(), resolver.is_replaced(owner));
-            let Sums(sums) = row.sums;
+            let (Sums(sums), calls) = (row.sums, row.calls(kind));
+            let past = table.of(
+                (&pod, peer(kind, at)),
+                calls.failed > 0,
+                Wait::default(),
+                SystemTime::now(),
+            );
             if kind == Kind::Lookups {
-                let answers = sums[ANSWERED] + sums[ERROR_ANSWERS];
-                let mean_us = (sums[ANSWERED + 1] / 1000).checked_div(answers);
                 lookups.push(ServerLookups {
                     pod,
                     pod_replaced,
-                    server: peer,
+                    server: at,
                     merged,
-                    lookups: sums[ANSWERED] + sums[FAILED] + sums[ABANDONED],
-                    failed: sums[FAILED],
-                    answered: answers,
-                    answer_seconds: mean_us.map(|us| us as f64 / 1e6),
+                    lookups: calls.all(),
+                    failed: calls.failed,
+                    answered: sums[ANSWERED] + sums[ERROR_ANSWERS],
+                    answer_seconds: calls.answer_seconds,
+                    past,
                 });
             } else {
                 datagrams.push(Datagrams {
                     pod,
                     pod_replaced,
                     side: Side::ALL[usize::from(kind == Kind::Server)],
-                    address: peer.ip(),
-                    port: peer.port(),
+                    address: at.ip(),
+                    port: at.port(),
+                    past,
                     merged,
                     sent: sums[SENT],
                     received: sums[RECEIVED],
@@ -205,10 +242,28 @@ impl PeerSums {
                 });
             }
         }
-        drop(resolver);
+        drop((resolver, table));
         (snapshot.datagrams, snapshot.lookups_by_server) = (Some(datagrams), Some(lookups));
         snapshot.peer_rows_cut.uncounted = self.lost.1.sum().0[0];
         peer_rows::shorten(snapshot, MOST);
+    }
+}
+
+fn peer_of(key: &Key) -> SocketAddr {
+    let peer = key.peer();
+    SocketAddr::new(address(peer.family, peer.address), peer.port)
+}
+
+fn peer(kind: Kind, at: SocketAddr) -> Peer {
+    Peer::Socket {
+        side: Side::ALL[usize::from(kind == Kind::Server)],
+        transport: if kind == Kind::Lookups {
+            Transport::Dns
+        } else {
+            Transport::Udp
+        },
+        at,
+        via_proxy: false,
     }
 }
 
@@ -237,6 +292,26 @@ struct Row {
 }
 
 impl Row {
+    /// A datagram needs no answer, so only an error at its socket fails it.
+    fn calls(&self, kind: Kind) -> Counts {
+        let Sums(sums) = self.sums;
+        if kind == Kind::Lookups {
+            let mean_us =
+                (sums[ANSWERED + 1] / 1000).checked_div(sums[ANSWERED] + sums[ERROR_ANSWERS]);
+            return Counts {
+                answered: sums[ANSWERED] + sums[ABANDONED],
+                failed: sums[FAILED],
+                answer_seconds: mean_us.map(|us| us as f64 / 1e6),
+            };
+        }
+        let failed = self.errors.values().sum();
+        let requests = sums[if kind == Kind::Server { RECEIVED } else { SENT }];
+        Counts {
+            answered: requests.saturating_sub(failed),
+            ..Counts::failed(failed)
+        }
+    }
+
     fn add(&mut self, error: u8, sums: &Sums) {
         if error == 0 {
             self.sums.add(sums);

@@ -307,19 +307,10 @@ impl Follower {
         .sum()
     }
 
-    /// Leaves out protocol errors, which raise no alarm.
-    #[must_use]
-    pub fn without_protocol_errors(mut self) -> Self {
-        self.cursors.truncate(ERRORS);
-        self
-    }
-
     /// Another reader, which begins with the events of the last `since`.
     #[must_use]
     pub fn again(&self, since: Duration) -> Self {
-        let mut other = self.hub.follow(Some(since));
-        other.cursors.truncate(self.cursors.len());
-        other
+        self.hub.follow(Some(since))
     }
 
     /// How many events from before the reader connected are still unread.
@@ -377,17 +368,15 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn protocol_errors_displace_no_failure_and_do_not_reach_alarms() {
+    fn protocol_errors_displace_no_failure() {
         let hub = Arc::new(Hub::default());
-        let (mut all, mut alarms) = (hub.follow(None), hub.follow(None).without_protocol_errors());
+        let mut all = hub.follow(None);
         hub.publish(Instant::now(), event());
         let error: Event = serde_json::from_str(r#"{"kind":"protocol_error"}"#).unwrap();
         for _ in 0..HELD + HELD_ERRORS {
             hub.publish(Instant::now(), error.clone());
         }
         assert_eq!(read(&mut all), (HELD as u64, HELD_ERRORS + 1));
-        assert_eq!(read(&mut alarms), (0, 1));
-        assert_eq!(alarms.again(Duration::MAX).past(), 1);
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub use self::{
     join::SavedPod,
     leases::AddressLease,
     netns::{identify_process, on_new_thread, run_inside},
-    record::PodRecord,
+    record::{Annotated, Declarer, PodRecord},
     resolver::{AddressOwners, NewPod, Resolver},
     source::{Ask, PodSource, SourceStatus},
 };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use tracer_model::{
-    facts::{LookTarget, PodLife},
+    facts::{Expected, LookTarget, PodLife},
     owner::Owner,
 };
 
@@ -51,6 +51,57 @@ pub struct PodRecord {
     pub is_sandbox: bool,
     /// The ports of the node that should lead to it.
     pub host_ports: Vec<PortMapping>,
+    /// Its expected failures and its workload, if the source knows them.
+    pub annotated: Option<Arc<Annotated>>,
+}
+
+/// What the metadata of a pod, a workload or a namespace shows about expected failures.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Annotated {
+    /// The valid entries of the annotation.
+    pub entries: Vec<Expected>,
+    /// What is wrong with the others.
+    pub message: Option<String>,
+    /// The kind and name of the workload that controls the object.
+    pub controller: Option<(Declarer, String)>,
+    /// True if the agent may not read the object.
+    pub is_denied: bool,
+}
+
+/// A kind of object that can declare expected failures for its pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Declarer {
+    /// A Deployment.
+    Deployment,
+    /// A StatefulSet.
+    StatefulSet,
+    /// A DaemonSet.
+    DaemonSet,
+    /// A Job.
+    Job,
+    /// A CronJob.
+    CronJob,
+    /// A namespace.
+    Namespace,
+}
+
+impl Declarer {
+    /// The name of the resource in the API.
+    pub const fn plural(self) -> &'static str {
+        match self {
+            Self::Deployment => "deployments",
+            Self::StatefulSet => "statefulsets",
+            Self::DaemonSet => "daemonsets",
+            Self::Job => "jobs",
+            Self::CronJob => "cronjobs",
+            Self::Namespace => "namespaces",
+        }
+    }
+
+    /// The kind in lower case.
+    pub fn name(self) -> &'static str {
+        self.plural().trim_end_matches('s')
+    }
 }
 
 /// A `hostPort`.
@@ -95,6 +146,7 @@ impl PodRecord {
             startup: None,
             is_sandbox: false,
             host_ports: Vec::new(),
+            annotated: None,
         }
     }
 }

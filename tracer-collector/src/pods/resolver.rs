@@ -26,7 +26,7 @@ use super::{
     leases::{AddressLease, LeaseHistory},
     local::Local,
     namespaces::Namespaces,
-    record::{Lives, PodRecord},
+    record::{Annotated, Lives, PodRecord},
     source::{Ask, PodSource, SourceState, SourceStatus},
 };
 use crate::{
@@ -545,6 +545,14 @@ impl Resolver {
     /// The stages of this node's pods, also of those that were deleted lately.
     pub fn lives(&self) -> Lives {
         self.sources.iter().flat_map(|s| s.source.lives()).collect()
+    }
+
+    /// The pods whose annotations are known, the youngest first.
+    pub fn annotated(&self) -> Vec<(Arc<Owner>, Arc<Annotated>)> {
+        let records = self.sources.iter().flat_map(|s| &s.records);
+        records
+            .filter_map(|pod| Some((pod.owner.clone(), pod.annotated.clone()?)))
+            .collect()
     }
 
     /// State of the sources.

@@ -1,11 +1,13 @@
 //! The collector's settings. The crate `tracer` fills them from flags, environment variables and the config file.
 
-mod name_pattern;
+mod expected;
 mod values;
 
 use std::{fmt, time::Duration};
 
-pub use name_pattern::NamePattern;
+pub use expected::ExpectedPeer;
+pub(crate) use expected::parse_annotation;
+pub use tracer_model::name_pattern::NamePattern;
 pub use values::{Collect, CriEndpoint, DropReasons, PodSeries, Pods, socket_path};
 
 /// TCP ports watched for unanswered requests: those of the API server and etcd.
@@ -40,6 +42,8 @@ pub struct Settings {
     pub drop_reasons: DropReasons,
     /// Names that may fail to resolve.
     pub ignored_names: Vec<NamePattern>,
+    /// Peers and names whose failures are expected, for all owners.
+    pub expected: Vec<ExpectedPeer>,
     /// Hide the DNS names that pods look up. They are not hashed, because all likely names can be tried.
     pub redact_names: bool,
     /// Time range of the failure ratios, in whole seconds.
@@ -73,6 +77,7 @@ impl Default for Settings {
             reads_headers: true,
             drop_reasons: DropReasons::default(),
             ignored_names: Vec::new(),
+            expected: Vec::new(),
             redact_names: false,
             window: Duration::from_mins(1),
             tracing: false,

@@ -8,14 +8,17 @@
 //! - [`view`] is the result, and [`text`] prints it.
 //! - [`each`] lists single calls instead.
 
+pub mod at;
 mod common;
 pub mod each;
 pub(crate) mod endings;
 pub mod ends;
 mod fields;
 pub(crate) mod gaps;
+pub mod gate;
 pub(crate) mod groups;
 mod names;
+pub mod period;
 pub(crate) mod rows;
 pub mod text;
 pub mod to;

@@ -13,6 +13,7 @@ use super::{
     tracked,
     view::{Direction, End, Error, Row, Transport},
 };
+use crate::evidence::rows::worst;
 use crate::judge::ledger;
 use crate::symptoms::count::sum;
 
@@ -62,9 +63,9 @@ pub(crate) fn row(group: &Group, book: &Book) -> Row {
         let all = pairs().filter_map(|pair| pair.datagrams);
         all.map(figure).reduce(u64::saturating_add)
     };
-    let mut excused: BTreeMap<&str, u64> = BTreeMap::new();
-    for (name, count) in entries().flat_map(|entry| &entry.row.excused) {
-        let known = excused.entry(name).or_default();
+    let mut corrected: BTreeMap<&str, u64> = BTreeMap::new();
+    for (name, count) in entries().flat_map(|entry| &entry.row.corrected) {
+        let known = corrected.entry(name).or_default();
         *known = known.saturating_add(*count);
     }
     let servers = |addresses: BTreeSet<_>| -> Vec<End> {
@@ -88,6 +89,10 @@ pub(crate) fn row(group: &Group, book: &Book) -> Row {
         .chain(dropping.map(|(node, _)| node.name))
         .collect();
     let ended_by_server = of_flows(|all| all.ended_by_server).unwrap_or_default();
+    let of_sockets = pairs().filter_map(|pair| pair.datagrams?.past.as_deref());
+    let pasts = entries()
+        .filter_map(|of| of.sources.past())
+        .chain(of_sockets);
     let peer = label(group, &clients, &called, book);
     clients.truncate(MOST_ENDS);
     Row {
@@ -108,10 +113,9 @@ pub(crate) fn row(group: &Group, book: &Book) -> Row {
         seen: group.in_ledger(|row| row.seen),
         served: group.in_ledger(|row| row.served),
         waiting: group.in_ledger(|row| row.waiting),
-        undecided: group
-            .in_ledger(|row| sum(row.undecided.values().copied()))
-            .unwrap_or_default(),
-        excused,
+        expected: group.in_ledger(|row| row.expected).unwrap_or_default(),
+        past: worst(pasts).copied(),
+        corrected,
         failed: group.failed(),
         unexplained: group.in_ledger(|row| row.unexplained).unwrap_or_default(),
         answer_seconds: (traffic.as_ref().and_then(|all| all.answer_seconds))

@@ -1,11 +1,14 @@
 //! The calls for people: a line of figures for each row, and below it what else is known.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, time::SystemTime};
 
 use tracer_model::text::{self, printable, width, wrap};
 
 use super::view::{Direction, End, Ending, Name, Row, Transport, View};
-use crate::render::lookup::{details, outcome};
+use crate::render::{
+    lookup::{details, outcome},
+    past,
+};
 use crate::words::{clock, count, counted, list};
 
 /// Most rows and names, unless the text is wide.
@@ -14,12 +17,11 @@ const ROWS: usize = 25;
 const FACTS: usize = 5;
 const ADDRESSES: usize = 2;
 /// The columns after the peer, each with its width. A narrow terminal gets the last two in words instead.
-const COLUMNS: [(&str, usize); 9] = [
+const COLUMNS: [(&str, usize); 8] = [
     ("PROTO", 6),
     ("OPEN", 5),
     ("SERVED", 7),
     ("WAITING", 8),
-    ("EXCUSED", 8),
     ("FAILED", 7),
     ("TIME", 7),
     ("SENT", 8),
@@ -31,16 +33,17 @@ const LEAST_PEER: usize = 26;
 
 /// The usual text.
 pub fn text(view: &View) -> String {
-    Table::new(false).write(view)
+    Table::new(false, *view.time).write(view)
 }
 
 /// The text with all rows and details.
 pub fn wide(view: &View) -> String {
-    Table::new(true).write(view)
+    Table::new(true, *view.time).write(view)
 }
 
 struct Table {
     out: String,
+    now: SystemTime,
     is_wide: bool,
     columns: &'static [(&'static str, usize)],
 }
@@ -71,10 +74,11 @@ fn sum(columns: &[(&str, usize)]) -> usize {
 }
 
 impl Table {
-    fn new(is_wide: bool) -> Self {
+    fn new(is_wide: bool, now: SystemTime) -> Self {
         let has_bytes = DIRECTION + LEAST_PEER + sum(&COLUMNS) <= width();
         Self {
             out: String::new(),
+            now,
             is_wide,
             columns: &COLUMNS[..COLUMNS.len() - if has_bytes { 0 } else { 2 }],
         }
@@ -196,7 +200,6 @@ impl Table {
         let cell = |number: Option<u64>, shown: fn(u64) -> String| {
             number.map_or_else(|| "-".into(), shown)
         };
-        let excused = row.excused.values().copied().fold(0, u64::saturating_add);
         let protocol = match (row.transport, &row.protocols[..]) {
             (Transport::Udp, _) => "udp",
             (Transport::Dns, _) => "dns",
@@ -217,7 +220,6 @@ impl Table {
             cell(row.open, figure),
             cell(row.served, figure),
             cell(row.waiting, figure),
-            cell(row.seen.map(|_| excused), figure),
             figure(row.failed),
             time.unwrap_or_else(|| "-".into()),
             cell(row.bytes_sent, bytes),
@@ -295,20 +297,23 @@ impl Table {
             self.detail(label, &self.ending(ending));
         }
         self.detail("ended", &normal_endings(row));
-        let excuses: Vec<String> = row
-            .excused
-            .iter()
+        let corrected = row.corrected.iter();
+        let corrected: Vec<String> = corrected
             .map(|(name, n)| format!("{} ({name})", count(*n)))
             .collect();
-        self.detail("excused", &excuses.join(", "));
-        if row.undecided > 0 {
+        self.detail("corrected", &corrected.join(", "));
+        if row.expected > 0 {
             self.detail(
-                "waiting",
-                &format!(
-                    "{} failed, which may still be part of a start or a rollout",
-                    count(row.undecided)
-                ),
+                "expected",
+                &format!("{} failed, as declared", count(row.expected)),
             );
+        }
+        if row.failed > 0 && (row.past.is_some() || row.transport == Transport::Tcp) {
+            let before = row.past.map(|known| past::failures(&known, self.now));
+            self.detail("before", before.as_deref().unwrap_or(past::UNKNOWN));
+        }
+        if let Some(slower) = row.past.and_then(|known| past::slowdown(&known, self.now)) {
+            self.detail("slower", &slower);
         }
         for line in row.conntrack.iter().filter(|_| is_full) {
             self.detail("conntrack", line);

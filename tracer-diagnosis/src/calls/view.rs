@@ -6,8 +6,9 @@ use std::ops::Not;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use tracer_model::time::Time;
+pub use tracer_model::past::Transport;
 use tracer_model::{facts::LookTarget, flow::Side};
+use tracer_model::{past::Past, time::Time};
 
 /// Most addresses that one node is asked to look at. Each takes a walk of its conntrack table.
 const MOST_LOOKS: usize = 12;
@@ -69,18 +70,6 @@ pub enum Direction {
     In,
 }
 
-/// What a row counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Transport {
-    /// Connects and requests.
-    Tcp,
-    /// Datagrams other than DNS.
-    Udp,
-    /// Lookups.
-    Dns,
-}
-
 /// The calls between the subject and one peer, in one direction.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Row {
@@ -114,14 +103,17 @@ pub struct Row {
     pub served: Option<u64>,
     /// As `seen`.
     pub waiting: Option<u64>,
-    /// The part of `waiting` that has failed, but may still turn out to be part of a start or a rollout.
-    pub undecided: u64,
     /// As in the `calls` of a verdict.
-    pub excused: BTreeMap<&'static str, u64>,
+    pub corrected: BTreeMap<&'static str, u64>,
+    /// As in the `calls` of a verdict.
+    pub expected: u64,
     /// As in the `calls` of a verdict. If `seen` is `null`: the connects or datagrams that were dropped, or got an error.
     pub failed: u64,
     /// The part of `failed` that is in no finding of the verdict.
     pub unexplained: u64,
+    /// What these calls did before, on the node where that says most. Only if some have failed, hang, or are slower than before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub past: Option<Past>,
     /// The mean time from a request to its answer.
     pub answer_seconds: Option<f64>,
     /// The bytes that the subject has sent.
@@ -252,7 +244,7 @@ pub struct Name {
     pub seconds: Option<f64>,
     /// The steps of one pod's lookups.
     pub lookup: Option<crate::verdict::lookup::Lookup>,
-    /// The lookups that got no address, and the queries that got an error or no answer, whether they are excused or not.
+    /// The lookups that got no address, and the queries that got an error or no answer, whether they count as failed or not.
     pub failed: u64,
     /// The same by result, such as `timeout` or `nxdomain`.
     pub results: BTreeMap<String, u64>,

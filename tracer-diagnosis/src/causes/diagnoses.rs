@@ -1,6 +1,6 @@
 //! The symptoms of a node with their causes, and which of them a verdict is about: those of the node, or those of one pod.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -10,7 +10,6 @@ use tracer_model::question::Scope;
 use super::name::server_error;
 use crate::cause_id::CauseId;
 use crate::causes::explanation::Certainty;
-use crate::causes::sensitivity::counts_if_asked;
 use crate::evidence::Evidence;
 use tracer_model::{
     event::{DropReason, FailureKind},
@@ -34,8 +33,6 @@ pub struct Seen<'a> {
     pub cause: &'a Explanation<'a>,
     /// True if the pod that was asked for is the server.
     pub is_incoming: bool,
-    /// True if it counts however little fails, because the question has a [high sensitivity](crate::causes::sensitivity).
-    pub counts_if_asked: bool,
     /// Its place among all symptoms of the node.
     pub place: usize,
     /// The number of the node's fault that it is part of. A pod alone may have too few symptoms to show that.
@@ -43,21 +40,15 @@ pub struct Seen<'a> {
 }
 
 impl Seen<'_> {
-    /// True if the calls seem harmless only because no node has shown a fault, so the nodes on their route must still be asked.
-    pub fn is_provisional(&self) -> bool {
-        self.cause.blame == Blame::Harmless && self.cause.lacks_facts
-    }
-
     /// True if the client is on this node, and the server's node may know more than this one.
     pub fn is_open(&self, evidence: &Evidence) -> bool {
         let symptom = self.symptom;
-        // The node of a pod that is awaited may show that it is stuck.
-        let cause = self.cause.excused.as_ref().map_or(self.cause, |(_, of)| of);
+        let cause = self.cause;
         let is_unexplained =
             cause.certainty < Certainty::Observed && cause.reached.is_none() || cause.is_partial;
         is_unexplained
             && symptom.errors.is_none()
-            && (cause.blame > Blame::Undecided || self.is_provisional())
+            && cause.blame > Blame::Nobody
             && symptom.called.is_some()
             && !self.is_incoming
             && symptom.is_client_here(evidence)
@@ -125,8 +116,6 @@ pub struct Diagnoses<'a> {
     proposed: HashMap<usize, Rc<Explanation<'a>>>,
     /// [`Seen::fault`], by place.
     faults: Vec<Option<usize>>,
-    /// Places of the symptoms that count only at a high sensitivity, if the question has it.
-    passing: HashSet<usize>,
 }
 
 impl<'a> Diagnoses<'a> {
@@ -159,7 +148,6 @@ impl<'a> Diagnoses<'a> {
                 counts,
             }),
             proposed: HashMap::new(),
-            passing: HashSet::new(),
         }
     }
 
@@ -180,7 +168,6 @@ impl<'a> Diagnoses<'a> {
             own: Rc::clone(&self.own),
             faults: self.faults.iter().enumerate().map(fault).collect(),
             proposed: self.proposed.clone().into_iter().chain(new).collect(),
-            passing: HashSet::new(),
         })
     }
 
@@ -195,18 +182,6 @@ impl<'a> Diagnoses<'a> {
         self
     }
 
-    /// Lets small failures count in the verdicts on pods and Services.
-    #[must_use]
-    pub fn with_high_sensitivity(self, evidence: &Evidence) -> Self {
-        let passing = self
-            .all()
-            .filter(|of| counts_if_asked(evidence, of.symptom, of.cause));
-        Self {
-            passing: passing.map(|of| of.place).collect(),
-            ..self
-        }
-    }
-
     /// All symptoms with their explanations, in the order of their places.
     pub fn explained(&self) -> impl Iterator<Item = (&Symptom<'a>, &Explanation<'a>)> {
         let all = self.own.all.iter().enumerate();
@@ -218,22 +193,14 @@ impl<'a> Diagnoses<'a> {
         self.proposed.get(&place).map_or(own, Rc::as_ref)
     }
 
-    fn seen(&self, place: usize) -> Seen<'_> {
+    /// The symptom at this place.
+    pub fn seen(&self, place: usize) -> Seen<'_> {
         Seen {
             symptom: &self.own.all[place].0,
             cause: self.cause(place),
             is_incoming: false,
-            counts_if_asked: false,
             place,
             fault: self.faults[place],
-        }
-    }
-
-    /// A symptom that the question is about.
-    pub fn asked(&self, place: usize) -> Seen<'_> {
-        Seen {
-            counts_if_asked: self.passing.contains(&place),
-            ..self.seen(place)
         }
     }
 
@@ -251,7 +218,7 @@ impl<'a> Diagnoses<'a> {
     pub fn node(&self) -> Vec<Seen<'_>> {
         let all = (0..self.own.all.len()).map(|place| self.seen(place));
         all.filter(|Seen { symptom, cause, .. }| match cause.blame {
-            Blame::Harmless | Blame::Undecided => false,
+            Blame::Harmless => false,
             // The node has an episode of its own.
             Blame::Past => symptom.pod.is_none(),
             _ => symptom.rule != Rule::PacketsDropped || are_packets_a_fault(symptom),
@@ -259,15 +226,9 @@ impl<'a> Diagnoses<'a> {
         .collect()
     }
 
-    /// The clients that wait for a first start, and those that serve their callers despite a fault. Every verdict shows them, but they are no faults of the node.
-    pub fn waits(&self) -> impl Iterator<Item = Seen<'_>> {
-        self.all()
-            .filter(|of| of.cause.excused.is_some() || of.cause.excuse.is_some())
-    }
-
     /// What the verdict on a pod shows: its own failures, those of its clients, and the state of the node's tables.
     pub fn pod(&self, pod: &str) -> Vec<Seen<'_>> {
-        let of = |pod| self.own.by_pod.get(&pod).map(|place| self.asked(*place));
+        let of = |pod| self.own.by_pod.get(&pod).map(|place| self.seen(*place));
         let own = of(Some(pod)).map(|seen| Seen {
             is_incoming: seen.symptom.server_pod == Some(pod)
                 && (seen.symptom.pod != Some(pod) || seen.symptom.what == What::Packets),
@@ -292,7 +253,7 @@ impl<'a> Diagnoses<'a> {
                 .or_default() += seen.symptom.failed;
         }
         let matters = |seen: &Seen| {
-            if seen.counts_if_asked {
+            if seen.symptom.is_stopped_call {
                 true
             } else if is_request(seen) {
                 requests[&(seen.symptom.server, seen.cause.id)] >= FEW
@@ -329,17 +290,10 @@ impl<'a> Diagnoses<'a> {
         // What the pods of a Service call themselves is not asked for.
         let own = own.filter(|seen| {
             let is_served = seen.is_incoming || seen.symptom.is_server_end;
-            (seen.cause.blame > Blame::Past || seen.cause.excuse.is_some())
+            seen.cause.blame > Blame::Past
                 && (scope.service().is_none() || is_served && !is_at_other_port(seen))
         });
-        let shown = self
-            .node()
-            .into_iter()
-            .chain(self.waits())
-            .map(|of| of.place);
-        let shown = shown
-            .chain(self.passing.iter().copied())
-            .map(|place| self.asked(place));
+        let shown = self.node().into_iter();
         for seen in shown.filter(is_caller).chain(own) {
             let known = selected.entry(seen.place).or_insert(seen);
             known.is_incoming &= seen.is_incoming;
@@ -375,6 +329,7 @@ fn are_packets_a_fault(symptom: &Symptom) -> bool {
     let is_refused =
         symptom.is_dropped(&DropReason::NoSocket) && symptom.packet().is_some_and(|of| of.opens);
     is_refused
+        || symptom.is_stopped_call
         // These are no packets, but calls that returned an error.
         || symptom.is_dropped(&DropReason::RefusedAtSocket)
         || symptom.failed >= FEW

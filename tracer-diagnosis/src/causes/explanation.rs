@@ -24,7 +24,7 @@ use crate::evidence::drop_reasons::WithoutClient;
 use crate::evidence::hop::Hop;
 use crate::evidence::traffic::errors::Errors;
 use crate::evidence::{Evidence, Failure};
-use crate::symptoms::{Symptom, What, excuse::Excuse};
+use crate::symptoms::{Symptom, What};
 use crate::thresholds::FEW;
 use crate::words::{clock, counted, list};
 
@@ -38,11 +38,11 @@ pub const UNKNOWN: CauseId = CauseId::new("unknown").with(&[
 ]);
 
 /// The family of the causes for which packets reach a pod that has no socket for them.
-pub const PORT_CLOSED: CauseId =
-    CauseId::new("port-closed").with(&[Trait::ServerAbsent, Trait::NotServing]);
-
-/// The excuse for a few calls that fail. An observed cause of the same calls replaces it.
-pub const BRIEF_FAILURE: CauseId = CauseId::new("brief-failure").with(&[Trait::BrieflyAway]);
+pub const PORT_CLOSED: CauseId = CauseId::new("port-closed").with(&[
+    Trait::OnlyTheError,
+    Trait::ServerAbsent,
+    Trait::NotServing,
+]);
 
 type Explain = for<'a> fn(&'a Evidence, &Symptom<'a>) -> Option<Explanation<'a>>;
 
@@ -77,12 +77,12 @@ pub enum Certainty {
 /// Who is at fault, the least serious first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Blame {
-    /// Nobody: it is normal. Only a pod's verdict shows it.
+    /// Nobody: no call has failed. Only a pod's verdict shows it.
     Harmless,
     /// Nobody any more: it is over.
     Past,
-    /// It may still turn out to be normal. Only a pod's verdict shows it.
-    Undecided,
+    /// Calls fail, and the cause is no fault. They give at most a warning.
+    Nobody,
     /// This node drops packets, and no call is known to fail.
     Minor,
     /// Nothing on this node, as far as tracer sees.
@@ -153,10 +153,6 @@ pub struct Explanation<'a> {
     pub may_be_loss: bool,
     /// `NS/NAME` of the server, if it may fail its clients only because its own calls fail.
     pub waits_for: Option<&'a str>,
-    /// For a wait that goes on: `NS/NAME` of the pod that is awaited, and the cause if its node shows that it is stuck.
-    pub excused: Option<(&'a str, Rc<Self>)>,
-    /// Why the failures do no harm, although this cause is true.
-    pub excuse: Option<Excuse>,
     /// The node whose evidence shows it, if that took the evidence of several.
     pub cause_node: Option<&'a str>,
     /// A hop that the calls are known to have reached by such evidence, and how that is known.
@@ -203,8 +199,6 @@ impl<'a> Explanation<'a> {
             misdirects: false,
             may_be_loss: false,
             waits_for: None,
-            excused: None,
-            excuse: None,
             cause_node: None,
             reached: None,
             hop: hop.into(),

@@ -38,7 +38,7 @@ pub fn needs_trace(evidence: &Evidence, Seen { symptom, cause, .. }: &Seen) -> b
         Certainty::Inferred => cause.reached.is_some(),
         Certainty::Unknown => cause.hop.is_some() && symptom.loss().is_none(),
     };
-    cause.blame > Blame::Undecided && !is_witnessed && !may_hang
+    cause.blame > Blame::Nobody && !is_witnessed && !may_hang
 }
 
 /// The explanation of connections that only [send packets again](crate::symptoms::resent), if a trace has seen those get lost.
@@ -61,10 +61,10 @@ pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], so_far: &Proposed<'a>) -> Propos
         place: place.symptom,
         symptom,
         cause: so_far.or(&place, own),
-        fault: diagnoses[place.node].asked(place.symptom).fault,
+        fault: diagnoses[place.node].seen(place.symptom).fault,
     });
     let mut all: Vec<Failing> = failing.collect();
-    all.retain(|of| of.cause.blame > Blame::Undecided);
+    all.retain(|of| of.cause.blame > Blame::Nobody);
     // Not every node has the counters that show a blocked tunnel. Its calls stay part of that fault.
     let tunnels = all.iter().filter(|of| of.cause.id == next_node::TUNNEL);
     let tunnels: HashSet<_> = tunnels.flat_map(|of| of.cause.keys()).collect();

@@ -5,7 +5,7 @@
 //! recording.
 //!
 //! What all causes share is beside the folders: [`explanation`] is their result, `veto` and `choose` pick one, [`path`] has
-//! the hops that its calls have passed, [`command`] and `plugin` make their commands, [`sensitivity`] decides how much must fail,
+//! the hops that its calls have passed, [`command`] and `plugin` make their commands,
 //! [`proposals`] keeps what later passes find, and [`diagnoses`] indexes the explained symptoms.
 
 pub(crate) mod choose;
@@ -18,7 +18,6 @@ pub(crate) mod plugin;
 pub mod proposals;
 pub(crate) mod related;
 pub(crate) mod same_calls;
-pub mod sensitivity;
 pub(crate) mod states;
 pub(crate) mod tense;
 
@@ -27,6 +26,8 @@ mod client_pod {
     pub mod local_ports;
     pub mod mesh_proxy;
     pub mod no_route;
+    pub mod port_scan;
+    pub mod send_only;
 }
 pub mod kubernetes;
 pub mod lost;
@@ -78,6 +79,7 @@ pub mod protocol;
 pub mod remote;
 pub(crate) mod server_pod {
     pub mod accept_queue;
+    pub mod agent_paused;
     pub mod closes;
     pub mod cpu;
     pub mod cpu_bursts;
@@ -122,6 +124,9 @@ use crate::symptoms::Symptom;
 /// The most specific first. That decides between two observations, or two inferences: see [`choose`].
 const CAUSES: &[Cause] = &[
     node::neighbour_table::CAUSE,
+    server_pod::agent_paused::CAUSE,
+    client_pod::port_scan::CAUSE,
+    client_pod::send_only::CAUSE,
     name::forwarding_loop::CAUSE,
     name::malformed_query::CAUSE,
     node::conntrack_invalid::CAUSE,
@@ -206,7 +211,7 @@ pub(crate) fn ids() -> BTreeSet<&'static str> {
 pub fn describe(explanation: &Explanation, case: &Case) -> Description {
     let mut description = (explanation.describe)(case);
     if let Some(note) =
-        client_pod::mesh_proxy::note(case).filter(|_| explanation.blame > Blame::Undecided)
+        client_pod::mesh_proxy::note(case).filter(|_| explanation.blame > Blame::Nobody)
     {
         description.why = format!("{}. {note}", description.why);
     }
@@ -217,7 +222,7 @@ pub fn describe(explanation: &Explanation, case: &Case) -> Description {
     for note in notes.into_iter().flatten() {
         description.why = format!("{}. {note}", description.why);
     }
-    if explanation.blame > Blame::Undecided {
+    if explanation.blame > Blame::Nobody {
         name::origin::words::add(case, explanation, &mut description);
     }
     if case.main().mostly(|event| event.dialogue.unsure) {

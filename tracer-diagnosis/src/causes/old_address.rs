@@ -14,13 +14,13 @@ use tracer_model::directory::{Endpoints, Slice};
 use crate::causes::prelude::*;
 
 pub const DELETED_POD: CauseId =
-    CauseId::new("deleted-pod").with(&[Trait::ServerAbsent, Trait::Deleted, Trait::OldAddress(0)]);
+    CauseId::new("deleted-pod").with(&[Trait::ServerAbsent, Trait::NoServer, Trait::OldAddress(0)]);
 pub const SOCKET: CauseId = CauseId::new("stale-socket");
 pub const ENTRY: CauseId = CauseId::new("stale-conntrack-entry").with(&[Trait::OldAddress(3)]);
 pub const RULE: CauseId = CauseId::new("stale-service-rule").with(&[Trait::OldAddress(2)]);
 pub const ENDPOINT: CauseId = CauseId::new("stale-endpoint").with(&[Trait::OldAddress(4)]);
 pub const UNCLEAR: CauseId =
-    CauseId::new("deleted-backend").with(&[Trait::Deleted, Trait::OldAddress(1)]);
+    CauseId::new("deleted-backend").with(&[Trait::NoServer, Trait::OldAddress(1)]);
 
 /// Who still has the address.
 #[derive(Clone, Debug)]

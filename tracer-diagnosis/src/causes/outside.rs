@@ -21,12 +21,18 @@ use crate::thresholds::FLOW_READ_WITHIN;
 use crate::words::{capital, list};
 
 /// Only this one needs a trace, which shows that the packets leave the node.
-pub const SILENT: CauseId =
-    CauseId::new("outside-server-silent").with(&[Trait::Outside, Trait::OnlySilence]);
+pub const SILENT: CauseId = CauseId::new("outside-server-silent").with(&[
+    Trait::OnlyTheError,
+    Trait::Outside,
+    Trait::OnlySilence,
+]);
 /// The id of a refusal.
-pub const REFUSES: CauseId = CauseId::new("outside-server-refuses").with(&[Trait::Outside]);
-const RESETS: CauseId = CauseId::new("outside-server-resets").with(&[Trait::Outside]);
-const HANGS: CauseId = CauseId::new("outside-server-hangs").with(&[Trait::Outside]);
+pub const REFUSES: CauseId =
+    CauseId::new("outside-server-refuses").with(&[Trait::OnlyTheError, Trait::Outside]);
+const RESETS: CauseId =
+    CauseId::new("outside-server-resets").with(&[Trait::OnlyTheError, Trait::Outside]);
+const HANGS: CauseId =
+    CauseId::new("outside-server-hangs").with(&[Trait::OnlyTheError, Trait::Outside]);
 /// The ids of these causes.
 pub const IDS: [CauseId; 4] = [SILENT, REFUSES, RESETS, HANGS];
 
@@ -62,7 +68,7 @@ fn of<'a>(
     let is_open = present.id == UNKNOWN || present.is_partial || is_refuted;
     if !is_open
         || !has_left
-        || present.blame <= Blame::Undecided
+        || present.blame <= Blame::Nobody
         || symptom.dropped.is_some()
         || symptom.is_slow()
         || symptom.fails_by_question()

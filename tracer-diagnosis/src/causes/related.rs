@@ -62,8 +62,7 @@ fn explain_nameless<'a>(explained: &[Known<'_, 'a>]) -> Proposals<'a, usize> {
     let key = |of: &Symptom| (of.pod.map(str::to_owned), of.called, of.rule);
     let mut known: HashMap<_, usize> = HashMap::new();
     for (place, (symptom, cause)) in explained.iter().enumerate() {
-        if cause.id != UNKNOWN && cause.blame > Blame::Undecided && symptom.called != symptom.server
-        {
+        if cause.id != UNKNOWN && cause.blame > Blame::Nobody && symptom.called != symptom.server {
             let most = known.entry(key(symptom)).or_insert(place);
             if symptom.failed > explained[*most].0.failed {
                 *most = place;

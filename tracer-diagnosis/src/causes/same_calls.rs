@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use super::diagnoses::{Diagnoses, of_all_nodes};
-use super::explanation::{BRIEF_FAILURE, Certainty, PORT_CLOSED, UNKNOWN};
+use super::explanation::{PORT_CLOSED, UNKNOWN};
 use super::old_address::{DELETED_POD, ENDPOINT, UNCLEAR};
 use super::outside;
 use super::proposals::{Proposals, Proposed};
 use crate::causes::prelude::*;
 use crate::symptoms::route::Role;
-use crate::thresholds::{FEW, SKEW, TERMINATION_GRACE};
+use crate::thresholds::{SKEW, TERMINATION_GRACE};
 use crate::words::seconds_between;
 
 type Known<'s, 'a> = (&'s Symptom<'a>, &'s Explanation<'a>);
@@ -19,7 +19,7 @@ pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], so_far: &Proposed<'a>) -> Propos
     let all = || {
         let all = of_all_nodes(diagnoses)
             .map(|(place, symptom, own)| (place, symptom, so_far.or(&place, own)));
-        all.filter(|(_, symptom, cause)| symptom.is_own_call() && cause.blame > Blame::Undecided)
+        all.filter(|(_, symptom, cause)| symptom.is_own_call() && cause.blame > Blame::Nobody)
     };
     let mut best: HashMap<_, Known> = HashMap::new();
     for (place, symptom, cause) in all() {
@@ -46,31 +46,7 @@ pub fn explain<'a>(diagnoses: &[Diagnoses<'a>], so_far: &Proposed<'a>) -> Propos
             || is_retried(own, other);
         (is_same && has_same_server(symptom, other.0)).then(|| (place, other.1.clone()))
     });
-    found.chain(not_routine(diagnoses, so_far)).collect()
-}
-
-/// A few failed connects are no routine of a rollout while the server fails the same client's other calls for an observed cause.
-fn not_routine<'a>(diagnoses: &[Diagnoses<'a>], so_far: &Proposed<'a>) -> Proposals<'a> {
-    let all = || {
-        let all = of_all_nodes(diagnoses).filter(|(_, symptom, _)| symptom.is_own_call());
-        all.map(|(place, symptom, own)| (place, symptom, so_far.or(&place, own)))
-    };
-    let observed = all().filter(|(_, symptom, cause)| {
-        (cause.certainty, cause.hop) == (Certainty::Observed, Some(Hop::ServerPod))
-            && cause.blame >= Blame::Elsewhere
-            && symptom.failed >= FEW
-    });
-    let observed: HashMap<_, Known> = observed
-        .map(|(place, of, cause)| ((place.node, of.pod, of.called), (of, cause)))
-        .collect();
-    let few = all().filter(|(.., cause)| cause.id == BRIEF_FAILURE);
-    few.filter_map(|(place, own, _)| {
-        let (other, cause) = observed.get(&(place.node, own.pod, own.called))?;
-        let has_gone_on = seconds_between(other.last()?, own.first()?) <= SKEW;
-        let has_begun = other.first()? <= own.first()?;
-        (has_begun && has_gone_on && has_same_server(own, other)).then(|| (place, (*cause).clone()))
-    })
-    .collect()
+    found.collect()
 }
 
 /// False if the calls went to another endpoint, which may have a fault of its own.

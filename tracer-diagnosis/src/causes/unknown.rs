@@ -309,6 +309,16 @@ fn silence(case: &Case) -> String {
     if let (true, Rule::ConnectionsUnanswered, Some(pod)) =
         (main.is_server_end, main.rule, main.pod)
     {
+        let pods = alike()
+            .filter_map(|of| of.pod)
+            .collect::<BTreeSet<_>>()
+            .len();
+        if pods > 1 {
+            return say!(
+                case,
+                "{pods} pods [do|did] not answer before their clients give up"
+            );
+        }
         return say!(
             case,
             "{pod} [does|did] not answer before its clients give up"

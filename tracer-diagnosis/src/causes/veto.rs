@@ -26,7 +26,7 @@ pub fn is_possible(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) 
 pub(super) fn fits_trace(symptom: &Symptom, cause: &Explanation) -> Option<bool> {
     let place = &symptom.loss()?.place;
     Some(match cause.hop {
-        _ if cause.blame <= Blame::Undecided => true,
+        _ if cause.blame <= Blame::Nobody => true,
         // The trace has seen the packets leave with the entry's MAC address.
         _ if cause.id == WRONG_MAC => true,
         _ if matches!(
@@ -50,7 +50,7 @@ fn contradicts_contrast(symptom: &Symptom, cause: &Explanation) -> bool {
     let groups = || symptom.groups().iter();
     let by_backend = groups().any(Group::is_of_backends);
     match cause.hop {
-        _ if cause.blame <= Blame::Undecided => false,
+        _ if cause.blame <= Blame::Nobody => false,
         // A node or a tunnel that passes nothing would stop the other ports too. Those of a Service may lead to other nodes.
         _ if cause.id.has(Trait::NodeCutOff)
             && symptom.called == symptom.server

@@ -21,14 +21,13 @@ use crate::calls::{
     gaps, groups, rows,
     to::{Host, To},
 };
-use crate::causes::{explanation::UNKNOWN, sensitivity::Sensitivity};
 use crate::evidence::{Failure, cluster::Cluster};
 use crate::judge::{Judgement, Question, health::doubtful_calls};
 use crate::query::{node_recording, single_node};
 use crate::render::{complaint::sentences, verdict::verdict};
 use crate::verdict::{
     Health, Verdict,
-    complaint::{Match, Matched},
+    complaint::Matched,
     finding::{Finding, Weight},
 };
 use crate::words::{argument, list};
@@ -45,12 +44,10 @@ impl Complaint {
         if self.is_empty() {
             return answers.verdict();
         }
-        with_small_failures(&answers.scope, |sensitivity| {
-            answers.about_subject_at(sensitivity, |cluster, question, judgement| {
-                let asked = (Some(&*answers.subject), answers.limits());
-                let plain = verdict(cluster, question, judgement, asked);
-                self.add_to(plain, cluster, question, judgement)
-            })
+        answers.about_subject(|cluster, question, judgement| {
+            let asked = (Some(&*answers.subject), answers.limits());
+            let plain = verdict(cluster, question, judgement, asked);
+            self.add_to(plain, cluster, question, judgement)
         })
     }
 
@@ -64,22 +61,15 @@ impl Complaint {
         let subject =
             (plain.pod.clone()).map_or_else(|| Subject::Node(plain.node.clone()), Subject::Pod);
         let scope = Scope::from_iter([subject]);
-        with_small_failures(&scope, |sensitivity| {
-            let then = |cluster: &Cluster, question: &Question, judgement: &Judgement| {
-                let plain = if sensitivity == Sensitivity::of(&scope) {
-                    plain.clone()
-                } else {
-                    verdict(cluster, question, judgement, (None, Vec::new()))
-                };
-                self.add_to(plain, cluster, question, judgement)
-            };
-            Ok(single_node::about(
-                &recording.snapshot,
-                &failures,
-                (&scope, sensitivity),
-                then,
-            ))
-        })
+        let then = |cluster: &Cluster, question: &Question, judgement: &Judgement| {
+            self.add_to(plain, cluster, question, judgement)
+        };
+        Ok(single_node::about(
+            &recording.snapshot,
+            &failures,
+            &scope,
+            then,
+        ))
     }
 
     fn add_to(
@@ -189,8 +179,9 @@ impl Complaint {
             verdict.doubts.clear();
             let is_seen =
                 matched.has_peer && !matched.is_peer_unknown && verdict.watched.is_complete();
-            verdict.health = Health::of_faults(verdict.findings.iter().map(|of| of.weight))
-                .unwrap_or(Health::without_fault(has_doubts, is_seen));
+            verdict.health =
+                Health::of_faults(verdict.findings.iter().map(|of| (of.weight, of.is_over)))
+                    .unwrap_or(Health::without_fault(has_doubts, is_seen));
         }
         // "Nothing needs action" would contradict the user, and the matches replace the proof's peers.
         if verdict.has_no_fault() {
@@ -220,38 +211,6 @@ impl Complaint {
         verdict.sentences = sentences(&verdict);
         verdict
     }
-}
-
-/// A question about many pods has a minimum for its findings. Selected calls that are in none of them get the causes that a question
-/// about their pod finds. The findings stay those of the plain question.
-fn with_small_failures(
-    scope: &Scope,
-    ask: impl Fn(Sensitivity) -> Result<Verdict>,
-) -> Result<Verdict> {
-    let mut usual = ask(Sensitivity::of(scope))?;
-    let matches = usual.complaint.iter_mut().flat_map(|of| &mut of.matches);
-    let small: Vec<&mut Match> = matches.filter(|of| of.is_small).collect();
-    if scope.is_specific() || small.is_empty() {
-        return Ok(usual);
-    }
-    let closer = ask(Sensitivity::High)?;
-    for small in small {
-        let all = closer.complaint.iter().flat_map(|of| &of.matches);
-        let same = all
-            .filter(|of| of.text == small.text)
-            .flat_map(|of| &of.findings);
-        for finding in same
-            .map(|place| &closer.findings[*place])
-            // Among the rare failures of many pods, the links of a chain are too unsure.
-            .filter(|of| of.cause != UNKNOWN.name && of.effects.is_empty())
-        {
-            (small.has_failed, small.harmless) = (true, None);
-            small.causes.push(finding.cause);
-            small.causes_of_pod.push(finding.headline.clone());
-        }
-    }
-    usual.sentences = sentences(&usual);
-    Ok(usual)
 }
 
 /// Moves the findings that explain the selected calls to the front, and returns their number.

@@ -47,8 +47,10 @@ pub(super) struct Candidate<'a> {
     pub calls: Calls<'a>,
     /// The places of the findings that have these calls.
     pub findings: BTreeSet<usize>,
-    /// True if they are in a finding that needs action, or have failed without one.
+    /// True if they count as failed, with or without a finding.
     pub has_failed: bool,
+    /// True if their findings show no outage.
+    pub is_noted: bool,
 }
 
 impl Candidate<'_> {
@@ -141,11 +143,14 @@ pub(super) fn of<'a>(groups: &'a [Group<'a>], judgement: &Judgement) -> Vec<Cand
         candidate
             .findings
             .extend(retries_over_tcp(candidate, judgement));
+        let weights = (candidate.findings.iter()).map(|place| judgement.chains[*place].weight());
+        candidate.is_noted = weights.max() == Some(Weight::Noted);
         candidate.has_failed = if candidate.findings.is_empty() {
             !candidate.is_secondary() && entry.is_some_and(|entry| entry.row.unexplained > 0)
                 || entry.is_none()
         } else {
-            (candidate.findings.iter()).any(|place| judgement.chains[*place].weight() > Weight::Few)
+            (candidate.findings.iter())
+                .any(|place| judgement.chains[*place].weight() > Weight::Harmless)
         };
     }
     all
@@ -176,6 +181,7 @@ fn of_pair<'a>(row: usize, pair: &'a Pair<'a>) -> Vec<Candidate<'a>> {
         calls,
         findings: BTreeSet::new(),
         has_failed: false,
+        is_noted: false,
     };
     let counted = |ending, count, words: String| Candidate {
         words: Some(words),

@@ -11,8 +11,7 @@ use crate::calls::{
     rows,
     view::{Direction, End, Row, Transport},
 };
-use crate::evidence::Events;
-use crate::symptoms::{count, excuse::Excuse};
+use crate::symptoms::count;
 use crate::verdict::{
     complaint::{Match, Unit},
     finding::{Finding, Weight},
@@ -22,7 +21,7 @@ use crate::words::{count, list};
 /// Most matches of an answer, and most addresses of each.
 const MOST: usize = 50;
 
-/// Why calls that are in no finding, and that have no excuse, may be harmless.
+/// Why calls that are in no finding, may be harmless.
 const REASONS: [(&[&str], &str); 9] = [
     (
         &["closed_first", "peer_reset"],
@@ -122,8 +121,8 @@ fn describe(
     let (first, row, calls) = (all[0], rows::row(group, book), sum(all));
     let mut places: BTreeSet<usize> = all.iter().flat_map(|of| &of.findings).copied().collect();
     places.retain(|place| *place < findings.len());
-    let (causes, excuses): (Vec<usize>, Vec<usize>) =
-        (places.into_iter()).partition(|place| findings[*place].weight > Weight::Few);
+    let (causes, harmless): (Vec<usize>, Vec<usize>) =
+        (places.into_iter()).partition(|place| findings[*place].weight > Weight::Harmless);
     let pairs: Vec<_> = all.iter().map(|of| of.pair).collect();
     let ending = endings::describe(
         &pairs,
@@ -184,24 +183,16 @@ fn describe(
         with_details: ending.events,
         served: row.served,
         causes: causes.iter().map(|place| findings[*place].cause).collect(),
-        is_small: first.findings.is_empty() && !first.is_normal,
-        causes_of_pod: Vec::new(),
         findings: causes,
         harmless: (!first.has_failed).then(|| {
-            match excuses.first().map(|place| &findings[*place]) {
-                Some(finding)
-                    if finding.weight == Weight::Harmless && finding.harmless.is_none() =>
-                {
-                    "they have stopped".to_owned()
-                }
-                Some(finding) if finding.weight == Weight::Harmless => {
-                    format!("{}: {}", finding.headline, finding.why)
-                }
-                Some(finding) => format!(
-                    "they need no action so far: see info[{}] below",
-                    finding.cause
-                ),
-                None => reason(all, &row),
+            match harmless.first().map(|place| &findings[*place]) {
+                Some(Finding {
+                    expected: Some(place),
+                    ..
+                }) => format!("{place} declares them as expected"),
+                Some(Finding { harmless: None, .. }) => "they have stopped".to_owned(),
+                Some(finding) => format!("{}: {}", finding.headline, finding.why),
+                None => reason(first, &row),
             }
         }),
         conntrack: row.conntrack,
@@ -209,40 +200,27 @@ fn describe(
 }
 
 /// Why calls that are in no finding may be harmless.
-fn reason(all: &[&Candidate], row: &Row) -> String {
-    let first = all[0];
-    if let Some((_, reason)) = REASONS
+fn reason(first: &Candidate, row: &Row) -> String {
+    let mut reasons = REASONS
         .iter()
-        .find(|(endings, _)| endings.contains(&first.ending))
-    {
-        return (*reason).to_owned();
-    }
-    let has = |excuse: &Excuse| row.excused.contains_key(excuse.name());
-    let events: Events = first.calls.events.iter().map(|(_, event)| *event).collect();
-    let of_events = Excuse::of_events(first.pair.node.evidence, &events.sorted()).into_iter();
-    let own = first
-        .error
-        .map(|_| Excuse::ErrorAnswer)
-        .or(of_events.map(|(excuse, _)| excuse).find(has));
-    let most = row.excused.iter().max_by_key(|(_, count)| **count);
-    match own.map(Excuse::name).or(most.map(|(name, _)| *name)) {
-        Some(name) => Excuse::named(name).map_or_else(
-            || format!("they look like {name}, which needs no action"),
-            |excuse| excuse.reason().to_owned(),
-        ),
-        None if row.undecided > 0 => "they may be part of a start or a rollout".to_owned(),
-        None => "no rule counts them as failed".to_owned(),
+        .filter(|(endings, _)| endings.contains(&first.ending));
+    match (reasons.next(), row.corrected.keys().next()) {
+        (Some((_, reason)), _) => (*reason).to_owned(),
+        (_, Some(name)) => format!("they are corrected as {name}"),
+        _ if row.expected > 0 => "they are declared as expected".to_owned(),
+        _ => "no rule counts them as failed".to_owned(),
     }
 }
 
 /// `svc/prices:80: 940 served, 4 failed, answers after 2ms`.
 pub(super) fn figures(group: &Group, book: &Book) -> String {
     let row = rows::row(group, book);
-    let excused = count::sum(row.excused.values().copied());
+    let corrected = count::sum(row.corrected.values().copied());
     let figures = [
         (row.served, "served"),
         (row.waiting, "waiting"),
-        (Some(excused), "excused"),
+        (Some(corrected), "corrected"),
+        (Some(row.expected), "expected"),
         (row.datagrams_sent, "UDP datagrams sent"),
         (row.datagrams_received, "received"),
         (Some(row.failed), "failed"),

@@ -93,7 +93,10 @@ pub(super) fn select(complaint: &Complaint, all: &[Candidate], book: &Book) -> S
             *known = fit.min(*known);
         }
     }
-    let is_explained = selection.matches.keys().any(|place| all[*place].has_failed);
+    let is_explained = selection
+        .matches
+        .keys()
+        .any(|place| all[*place].has_failed && !all[*place].is_noted);
     (selection.others).retain(|place, _| !is_explained && !selection.matches.contains_key(place));
     selection
 }

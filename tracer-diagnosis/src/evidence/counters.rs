@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use tracer_common::Hook;
+use tracer_model::fails::POD_STARTS;
 use tracer_model::{
     event::{FailureKind, Family, Signal},
     hook::State,
@@ -11,7 +12,7 @@ use tracer_model::{
 };
 
 use super::index::Index;
-use crate::thresholds::{FIRST_POD_LIST, LONGEST_ATTEMPT, SKEW, STARTUP_REFUSALS};
+use crate::thresholds::{FIRST_POD_LIST, LONGEST_ATTEMPT, SKEW};
 use crate::words::{name, seconds_between};
 
 /// The counters of one node at one moment.
@@ -157,7 +158,7 @@ impl<'a> Counters<'a> {
     /// The seconds that this pod may take to start.
     pub fn startup(&self, pod: &str) -> f64 {
         let new = self.new_pods.get(pod);
-        STARTUP_REFUSALS.max(new.and_then(|of| of.startup_seconds).unwrap_or_default() as f64)
+        POD_STARTS.max(new.and_then(|of| of.startup_seconds).unwrap_or_default() as f64)
     }
 
     /// True if the pod was created so shortly before this time that it may not serve yet.

@@ -409,15 +409,6 @@ impl Failure {
             && self.waited >= Some(crate::thresholds::SHORTEST_TIMEOUT)
     }
 
-    /// True if data inside TLS was probably a request. A client that only sends closes TLS in order, so that its last data
-    /// arrives. Many clients do that after a timeout too, so then only the port shows a difference.
-    pub fn seems_encrypted_request(&self) -> bool {
-        let mut servers = self.destination.into_iter().chain(self.backend);
-        self.dialogue.protocol == Some(tracer_common::protocol::Protocol::Tls)
-            && (!self.dialogue.close_announced
-                || servers.any(|of| HTTPS_PORTS.contains(&of.port())))
-    }
-
     /// True if a new connection waits, and nothing shows whether that is a long poll.
     pub fn may_poll(&self) -> bool {
         self.result == Some(tcp::Outcome::Stalled)

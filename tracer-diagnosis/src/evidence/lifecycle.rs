@@ -1,15 +1,11 @@
-//! The pods that start or end, by name and by address, and their connections.
+//! The pods that start or end, by name and by address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::SystemTime;
 
 use tracer_model::time::Time;
-use tracer_model::{
-    facts::PodLife,
-    flow::{Flow, Side},
-    snapshot::Snapshot,
-};
+use tracer_model::{facts::PodLife, snapshot::Snapshot};
 
 use crate::thresholds::FIRST_START;
 use crate::words::seconds_between;
@@ -31,11 +27,6 @@ impl Life<'_> {
         !self.fact.troubled && seconds_between(self.created, time) < FIRST_START
     }
 
-    /// True if its init containers ran at this time.
-    pub fn is_initializing(&self, time: SystemTime) -> bool {
-        is_before(time, self.fact.initialized)
-    }
-
     /// True if it was not ready at this time.
     pub fn is_unready(&self, time: SystemTime) -> bool {
         is_before(time, self.fact.ready)
@@ -54,7 +45,6 @@ pub struct Lives<'a> {
     /// Likewise.
     by_address: HashMap<IpAddr, Vec<Life<'a>>>,
     vacant: HashMap<IpAddr, SystemTime>,
-    flows: HashMap<&'a str, Vec<&'a Flow>>,
 }
 
 impl<'a> Lives<'a> {
@@ -80,14 +70,6 @@ impl<'a> Lives<'a> {
         lives
             .vacant
             .extend(facts.vacant.iter().map(|of| (of.address, *of.since)));
-        for flow in snapshot
-            .flows
-            .iter()
-            .flatten()
-            .filter(|of| lives.by_name.contains_key(&*of.pod))
-        {
-            lives.flows.entry(&flow.pod).or_default().push(flow);
-        }
         lives
     }
 
@@ -132,24 +114,6 @@ impl<'a> Lives<'a> {
     pub fn is_vacant(&self, address: IpAddr) -> bool {
         let last = self.by_address.get(&address).and_then(|all| all.last());
         self.vacant.contains_key(&address) && last.is_none_or(|of| of.deleted.is_some())
-    }
-
-    /// The addresses of these pods and of their clients. None belongs to a Service, because a Service makes no calls.
-    pub fn pod_addresses(&self) -> impl Iterator<Item = IpAddr> {
-        let served = self
-            .flows
-            .values()
-            .flatten()
-            .filter(|of| of.side == Side::Server);
-        self.by_address
-            .keys()
-            .copied()
-            .chain(served.map(|of| of.address))
-    }
-
-    /// The connections of one of these pods.
-    pub fn flows(&self, pod: &str) -> impl Iterator<Item = &'a Flow> + Clone + use<'a, '_> {
-        self.flows.get(pod).into_iter().flatten().copied()
     }
 }
 

@@ -24,6 +24,7 @@ pub mod protocol_errors;
 mod reactions;
 pub mod recoveries;
 pub mod refusals;
+pub mod rows;
 pub mod scanners;
 pub mod trace;
 pub mod traffic;
@@ -35,7 +36,7 @@ use tracer_common::{Hook, tcp::Outcome};
 use tracer_model::{
     data_path::DataPath,
     event::{FailureKind, Kind},
-    facts::NodeFacts,
+    facts::{Called, NodeFacts},
     snapshot::Snapshot,
 };
 
@@ -49,7 +50,6 @@ use self::{
     index::{Index, Set},
     large_packets::Loss,
     reactions::Reactions,
-    refusals::Refusals,
 };
 pub use self::{events::Events, failure::Failure, reactions::FailedConnects};
 use super::words::seconds_between;
@@ -60,18 +60,16 @@ use crate::thresholds::{CALL_TO_PACKET, EVENTS_AFTER_SNAPSHOT, LONGEST_ATTEMPT};
 pub struct Evidence<'a> {
     /// The snapshot.
     pub counters: Counters<'a>,
+    /// Its rows of calls.
+    pub rows: rows::Rows<'a>,
     /// The events of the window, oldest first.
     pub events: Events<'a>,
     /// Events that have just left the window, and may still be in its counts. Oldest first.
     pub just_before: Events<'a>,
-    /// Events that show the state of a Service, also from before the window. Oldest first.
-    pub of_services: Events<'a>,
     /// Error answers and failed handshakes. No other field has them.
     pub protocol_errors: protocol_errors::ProtocolErrors<'a>,
     /// Dropped packets, also from before the window.
     pub drops: Drops<'a>,
-    /// Refused connects, also from before the window.
-    pub refusals: Refusals<'a>,
     /// Servers whose clients work again.
     pub recoveries: recoveries::Recoveries,
     /// Connections that lose large packets.
@@ -145,21 +143,12 @@ impl<'a> Evidence<'a> {
                 .map(|port| Some(((&*drop.pod, drop.rare.translated_from?, port), drop)))
         });
         Self {
+            rows: rows::Rows::of(snapshot),
             events: events.clone(),
             just_before,
             protocol_errors,
             endpoints: Vec::new(),
             policy_checks: &[],
-            of_services: held
-                .iter()
-                .copied()
-                .filter(|f| {
-                    f.peer
-                        .as_ref()
-                        .is_some_and(|of| of.no_ready_endpoints || of.service_state.is_some())
-                })
-                .collect(),
-            refusals: Refusals::of(&counters, &held, &drops, &lives),
             recoveries: recoveries::Recoveries::of(&counters, &counted),
             large_packets: large_packets::find(events, &snapshot.node_facts),
             idle: idle::find(&counters, events, &ended),
@@ -199,6 +188,16 @@ impl<'a> Evidence<'a> {
     /// What the agent has read on the node.
     pub fn facts(&self) -> &'a NodeFacts {
         &self.counters.snapshot.node_facts
+    }
+
+    /// True if a user has declared the failures of a pod's calls to this address as expected.
+    pub fn is_expected(&self, pod: &str, called: Option<SocketAddr>) -> bool {
+        let called = Called {
+            address: called.map(|at| at.ip()),
+            port: called.map(|at| at.port()),
+            ..Called::default()
+        };
+        self.facts().expected.covers(pod, called).is_some()
     }
 
     /// True if every dropped packet of the window has an event.

@@ -11,7 +11,6 @@ use super::{
     counters::Counters,
     events::Events,
     failure::{Connection, Failure},
-    refusals::was_ending,
 };
 use crate::thresholds::CLIENTS_STOPPED;
 
@@ -27,8 +26,6 @@ pub struct FailedConnects {
     pub new_runs: u64,
     /// How many were followed by a connection to another address.
     pub followed: u64,
-    /// How many began while the pod with that address ended.
-    pub while_ending: u64,
     /// How many other connects succeeded only after a lost SYN.
     pub retried: u64,
     /// The latest address that followed.
@@ -100,7 +97,7 @@ impl<'a> Reactions<'a> {
             resending: resent.map(Failure::connection).collect(),
             unread: unread.map(Failure::connection).collect(),
             full_sockets: full_sockets(dropped(DropReason::SocketRcvbuff)),
-            failed_connects: failed_connects(counters, events),
+            failed_connects: failed_connects(events),
             unanswered: unanswered(events),
             singled_out: singled_out.map(|of| &*of.pod).collect(),
             failing_over_udp: over_udp.map(|of| (&*of.pod, of.destination)).collect(),
@@ -125,10 +122,7 @@ fn full_sockets<'a>(
     Index::from_iter(by_pod)
 }
 
-fn failed_connects<'a>(
-    counters: &Counters,
-    events: &Events<'a>,
-) -> Index<(&'a str, &'a SocketAddr), FailedConnects> {
+fn failed_connects<'a>(events: &Events<'a>) -> Index<(&'a str, &'a SocketAddr), FailedConnects> {
     let mut all: HashMap<_, FailedConnects> = HashMap::default();
     for &failure in events {
         let Some(called) = &failure.destination else {
@@ -141,7 +135,6 @@ fn failed_connects<'a>(
                 failed.new_runs += failure.count - u64::from(failed.all == 0);
             }
             failed.all += failure.count;
-            failed.while_ending += failure.count * u64::from(was_ending(counters, failure));
             failed.followed += failure.count * u64::from(failure.circumstances.fallback.is_some());
             failed.fallback = failure.circumstances.fallback.or(failed.fallback);
         }

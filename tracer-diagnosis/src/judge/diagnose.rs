@@ -17,14 +17,13 @@ use crate::causes::{
         witness::{Witnesses, may_fail_others},
     },
     same_calls,
-    sensitivity::Sensitivity,
 };
 use crate::evidence::Evidence;
 use crate::evidence::cluster::{Cluster, Node};
-use crate::expected::{away::stuck_starts, long_poll, mostly_answered};
 use crate::link::{
     fault::{Scale, faults},
     merge::merge,
+    protocol_errors::ProtocolErrors,
 };
 use crate::locate::{contrast, locator::Locator};
 use crate::symptoms::{self, Symptom};
@@ -41,22 +40,13 @@ pub(super) struct Diagnosed<'a> {
 }
 
 /// Runs the stages before the links, and passes the result to `then`, because it borrows from each of them.
-pub(super) fn diagnose<T>(
-    cluster: &Cluster,
-    sensitivity: Sensitivity,
-    then: impl FnOnce(Diagnosed) -> T,
-) -> T {
-    // Each node by itself: its symptoms, their places, their causes, and which of them are expected.
+pub(super) fn diagnose<T>(cluster: &Cluster, then: impl FnOnce(Diagnosed) -> T) -> T {
+    // Each node by itself: its symptoms, their places, their causes, and the corrections.
     let locator = Locator::of(&cluster.nodes, Some(cluster));
-    let local = each_node(cluster, &locator, sensitivity);
-    let stuck = Proposed::default().then(|_| stuck_starts(cluster, &local, sensitivity));
-    let local: Vec<Diagnoses> = (with_proposals(cluster, &local, &stuck, sensitivity).into_iter())
-        .zip(local)
-        .map(|(stuck, local)| stuck.unwrap_or(local))
-        .collect();
+    let local = each_node(cluster, &locator);
 
     // All nodes together: the causes that need witnesses of the same calls, the API server, or a trace.
-    let routine = routine_drops(cluster, &locator, sensitivity);
+    let routine = routine_drops(cluster, &locator);
     let witnesses = witnesses(cluster, &routine);
     let objects = Objects::of(cluster, &local);
     let faults = (cluster.nodes.iter().zip(&local))
@@ -68,10 +58,8 @@ pub(super) fn diagnose<T>(
         .then(|so_far| objects.explain(&local, so_far))
         .then(|so_far| lost::explain(&local, so_far))
         .then(|so_far| outside::explain(cluster.directory(), &local, so_far))
-        .then(|so_far| same_calls::explain(&local, so_far))
-        .then(|so_far| long_poll::explain(cluster, &local, so_far))
-        .then(|so_far| mostly_answered::explain(cluster, &local, so_far));
-    let improved = with_proposals(cluster, &local, &proposed, sensitivity);
+        .then(|so_far| same_calls::explain(&local, so_far));
+    let improved = with_proposals(cluster, &local, &proposed);
     drop(proposed);
     let best =
         (improved.iter().zip(&local)).map(|(better, local)| better.as_ref().unwrap_or(local));
@@ -85,31 +73,26 @@ pub(super) fn diagnose<T>(
 
 /// Explains the failures of one node with the same stages as a verdict. The timeline, the metrics and the Events use this.
 pub fn explain<T>(evidence: &Evidence, then: impl FnOnce(&Diagnoses) -> T) -> T {
-    explain_at(evidence, Sensitivity::Normal, then)
-}
-
-/// The same for a question with this sensitivity.
-pub fn explain_at<T>(
-    evidence: &Evidence,
-    sensitivity: Sensitivity,
-    then: impl FnOnce(&Diagnoses) -> T,
-) -> T {
     let node = alone(evidence);
     let scope = Scope::from_iter([Subject::Node(node.name.to_owned())]);
     let directory = Directory::default();
     let cluster = Cluster::of(vec![node], None, true, (&scope, &directory));
-    diagnose(&cluster, sensitivity, |of| then(of.best[0]))
+    diagnose(&cluster, |diagnosed| {
+        let Some(errors) = ProtocolErrors::of(&cluster) else {
+            return then(diagnosed.best[0]);
+        };
+        let others =
+            (diagnosed.best[0].explained()).filter(|(symptom, _)| !errors.replace(symptom));
+        let others = others.map(|(symptom, cause)| (symptom.clone(), cause.clone()));
+        let all = others.chain(errors.asked().cloned()).collect();
+        then(&linked(evidence, Diagnoses::of(all)))
+    })
 }
 
 /// Explains some symptoms of a node with only its own evidence.
 pub fn explain_some<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Explained<'a>> {
     let node = alone(evidence);
-    explain_symptoms(
-        node,
-        symptoms,
-        Sensitivity::Normal,
-        &Locator::of(&[node], None),
-    )
+    explain_symptoms(node, symptoms, &Locator::of(&[node], None))
 }
 
 fn alone<'a>(evidence: &'a Evidence) -> Node<'a> {
@@ -120,36 +103,24 @@ fn alone<'a>(evidence: &'a Evidence) -> Node<'a> {
     }
 }
 
-/// Adds the faults of the node, and what counts at this sensitivity.
-fn linked<'a>(
-    evidence: &Evidence,
-    diagnoses: Diagnoses<'a>,
-    sensitivity: Sensitivity,
-) -> Diagnoses<'a> {
+/// Adds the faults of the node.
+fn linked<'a>(evidence: &Evidence, diagnoses: Diagnoses<'a>) -> Diagnoses<'a> {
     let faults = merge(evidence, diagnoses.node()).into_iter();
     let places: Vec<Vec<usize>> = faults
         .map(|fault| fault.iter().map(|seen| seen.place).collect())
         .collect();
-    let diagnoses = diagnoses.with_faults(&places);
-    match sensitivity {
-        Sensitivity::High => diagnoses.with_high_sensitivity(evidence),
-        Sensitivity::Normal => diagnoses,
-    }
+    diagnoses.with_faults(&places)
 }
 
 /// What each node shows with the help of the traces and the contrast, in the order of the nodes.
-fn each_node<'a>(
-    cluster: &'a Cluster<'a>,
-    locator: &Locator<'a>,
-    sensitivity: Sensitivity,
-) -> Vec<Diagnoses<'a>> {
+fn each_node<'a>(cluster: &'a Cluster<'a>, locator: &Locator<'a>) -> Vec<Diagnoses<'a>> {
     let mut all: Vec<Vec<Symptom>> = (cluster.nodes.iter())
         .map(|node| symptoms::group(node.evidence))
         .collect();
     contrast::add(cluster, &mut all);
     let of_node = |(node, symptoms): (&Node<'a>, _)| {
-        let explained = explain_symptoms(*node, symptoms, sensitivity, locator);
-        linked(node.evidence, Diagnoses::of(explained), sensitivity)
+        let explained = explain_symptoms(*node, symptoms, locator);
+        linked(node.evidence, Diagnoses::of(explained))
     };
     cluster.nodes.iter().zip(all).map(of_node).collect()
 }
@@ -158,13 +129,12 @@ fn each_node<'a>(
 fn routine_drops<'a>(
     cluster: &'a Cluster<'a>,
     locator: &Locator<'a>,
-    sensitivity: Sensitivity,
 ) -> Vec<(Node<'a>, Diagnoses<'a>)> {
     let failing = (cluster.nodes.iter())
         .filter(|node| cluster.nodes.len() > 1 && node.evidence.has_failures());
     let of_node = |node: &Node<'a>| {
         let symptoms = symptoms::with_all_requests(node.evidence);
-        let mut explained = explain_symptoms(*node, symptoms, sensitivity, locator);
+        let mut explained = explain_symptoms(*node, symptoms, locator);
         explained.retain(|(symptom, cause)| may_fail_others(*node, symptom, cause));
         (!explained.is_empty()).then(|| (*node, Diagnoses::of(explained)))
     };
@@ -181,7 +151,11 @@ fn witnesses<'a>(cluster: &Cluster<'a>, nodes: &'a [(Node<'a>, Diagnoses<'a>)]) 
     witnesses
 }
 
-fn local_faults<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>, scale: Scale) -> Vec<LocalFault<'a>> {
+fn local_faults<'a>(
+    evidence: &Evidence<'a>,
+    seen: Vec<Seen<'a>>,
+    scale: Scale,
+) -> Vec<LocalFault<'a>> {
     let faults = faults(evidence, seen, scale).into_iter();
     faults
         .map(|fault| LocalFault {
@@ -197,16 +171,9 @@ fn with_proposals<'a>(
     cluster: &Cluster,
     diagnoses: &[Diagnoses<'a>],
     proposed: &Proposed<'a>,
-    sensitivity: Sensitivity,
 ) -> Vec<Option<Diagnoses<'a>>> {
     let nodes = cluster.nodes.iter().zip(diagnoses).enumerate();
     nodes
-        .map(|(number, (node, own))| {
-            Some(linked(
-                node.evidence,
-                own.with(proposed, number)?,
-                sensitivity,
-            ))
-        })
+        .map(|(number, (node, own))| Some(linked(node.evidence, own.with(proposed, number)?)))
         .collect()
 }

@@ -13,16 +13,14 @@ use tracer_model::{
     flow::{Flow, Side},
     owner::OwnerRef,
     peer_counts::Datagrams,
-    rule::Rule,
 };
 
 use super::ledger::{Entry, Ledger, Peer};
 use super::question::Question;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::{Failure, failure::DNS_PORT};
-use crate::expected::{away::probes::PROBED, fallback, search_goes_on};
 use crate::link::{chain::Chain, fault::Weight};
-use crate::symptoms::{What, count::sum, excuse::Excuse};
+use crate::symptoms::{What, count::sum};
 use crate::thresholds::STALE_COUNTERS;
 
 /// State of a node or a pod.
@@ -33,7 +31,7 @@ pub enum Health {
     Fine,
     /// Something fails, and this node works as it should.
     FailsElsewhere,
-    /// Calls are slow, may fail soon, or have failed in a way that may be harmless.
+    /// Calls fail although no fact shows an outage, a fault is over, or calls are slow or may fail soon.
     Warning,
     /// The node drops or misroutes packets, a pod's socket overflows, or a kernel table is too small.
     Sick,
@@ -42,18 +40,18 @@ pub enum Health {
 }
 
 impl Health {
-    /// The worst that any row or finding shows, so one more of them never makes it better. The findings add the states of objects
-    /// and tables, and packets that no known call has sent. `doubts` is called only if those show no fault.
+    /// The worst that any finding or row shows, so one more of them never makes it better. `doubts` is called only if the findings
+    /// show no fault.
     pub(super) fn of<'a>(
-        (ledger, chains): (&Ledger, &[Chain]),
+        chains: &[Chain],
         watched: Watched,
         doubts: impl FnOnce() -> Doubts<'a>,
     ) -> (Self, Doubts<'a>) {
-        let has_failed = ledger.rows().any(|(_, row)| row.failed > 0);
-        let weights = chains.iter().map(Chain::weight);
-        if let Some(health) =
-            Self::of_faults(weights.chain(has_failed.then_some(Weight::Elsewhere)))
-        {
+        let faults = chains.iter().map(|chain| {
+            let mut parts = chain.incidents().flat_map(|incident| &incident.parts);
+            (chain.weight(), parts.all(|part| part.is_over))
+        });
+        if let Some(health) = Self::of_faults(faults) {
             return (health, Doubts::default());
         }
         let doubts = doubts();
@@ -61,9 +59,14 @@ impl Health {
         (Self::without_fault(!doubts.is_empty(), is_seen), doubts)
     }
 
-    /// The state that findings with these weights give. `None` if none of them needs action.
-    pub fn of_faults(weights: impl Iterator<Item = Weight>) -> Option<Self> {
-        let weights: BTreeSet<Weight> = weights.collect();
+    /// The state that findings give, by their weights and whether they are over. `None` if none of them needs action.
+    pub fn of_faults(faults: impl Iterator<Item = (Weight, bool)>) -> Option<Self> {
+        let weights: BTreeSet<Weight> = faults
+            .map(|fault| match fault {
+                (Weight::Elsewhere, true) => Weight::Warning,
+                (weight, _) => weight,
+            })
+            .collect();
         let by_rank = [
             (Weight::Node, Self::Sick),
             (Weight::Elsewhere, Self::FailsElsewhere),
@@ -83,7 +86,7 @@ impl Health {
     }
 }
 
-/// The subject's calls that did not succeed, although no finding needs action. They may be harmless, but no fact shows that.
+/// The subject's calls that did not succeed, although no fact shows an outage.
 #[derive(Default)]
 pub struct Doubts<'a> {
     /// The rows that have such calls, those with most first.
@@ -92,7 +95,7 @@ pub struct Doubts<'a> {
     pub dropped: Vec<&'a Failure>,
     /// The datagrams whose sockets got errors.
     pub refused: Vec<&'a Datagrams>,
-    /// The dropped SYNs and datagrams of findings that need no action. Their senders may be outside the cluster.
+    /// The failed calls, and the dropped SYNs and datagrams, of the findings. Their senders may be outside the cluster.
     pub lost: u64,
 }
 
@@ -134,20 +137,25 @@ impl<'a> Doubts<'a> {
         let (mut dropped, mut refused) = (Vec::new(), Vec::new());
         for node in &cluster.nodes {
             let is_asked = scope.has_node(node.name);
+            let is_expected = |pod: &str, at| node.evidence.is_expected(pod, at);
             let events = node.evidence.events.iter().copied();
             dropped.extend(events.filter(|of| {
-                is_dropped_datagram(of) && (is_asked || is_datagram_of_subject(cluster, of))
+                is_dropped_datagram(of)
+                    && !is_expected(&of.pod, of.rare.translated_from.or(of.destination))
+                    && (is_asked || is_datagram_of_subject(cluster, of))
             }));
             let counted = node.evidence.counters.snapshot.datagrams.iter().flatten();
-            refused.extend(
-                counted.filter(|of| !of.errors.is_empty() && (is_asked || scope.has_datagrams(of))),
-            );
+            refused.extend(counted.filter(|of| {
+                !of.errors.is_empty()
+                    && !is_expected(&of.pod, Some((of.address, of.port).into()))
+                    && (is_asked || scope.has_datagrams(of))
+            }));
         }
-        let small = chains.iter().filter(|of| of.weight() == Weight::Few);
+        let small = chains.iter().filter(|of| of.weight() == Weight::Noted);
         let symptoms = small.flat_map(Chain::seen).map(|(_, seen)| seen.symptom);
         let lost = symptoms.filter(|of| {
-            of.rule == Rule::ReceiveBufferFull
-                || of.what == What::Packets && of.packet().is_some_and(|packet| packet.opens)
+            of.what != What::Packets && of.what != What::State
+                || of.packet().is_some_and(|packet| packet.opens)
         });
         Self {
             rows,
@@ -162,41 +170,17 @@ impl<'a> Doubts<'a> {
     }
 }
 
-/// The excuses of a row that are guesses about the program, with their calls.
-pub fn guesses<'e>(entry: &'e Entry) -> impl Iterator<Item = (&'static str, u64)> + use<'e> {
-    const FACTS: [&str; 3] = [
-        Excuse::CountedTwice.name(),
-        Excuse::EarlierPod.name(),
-        search_goes_on::ID.name,
-    ];
-    // Only the node probes a pod. That another pod's calls are probes is a guess.
-    let is_node = OwnerRef::of(entry.pod).is_host();
-    let excused = (entry.row.excused.iter()).filter(|(name, _)| !FACTS.contains(name));
-    (excused.chain(&entry.row.undecided))
-        .filter(move |(name, _)| !is_node || **name != PROBED.name)
-        .map(|(name, count)| (*name, unproven(entry, name, *count)))
-        .filter(|(_, count)| *count > 0)
-}
-
-/// Of the calls with this excuse, those that no fact excuses. A fallback is a fact only for the connects that were repeated.
-fn unproven(entry: &Entry, excuse: &str, count: u64) -> u64 {
-    match entry.peer {
-        _ if excuse != fallback::ID.name => count,
-        Peer::Server(Some(called)) => {
-            let failed = entry.node.evidence.failed_connects(entry.pod, called);
-            count.min(failed.all - failed.followed)
-        }
-        _ => 0,
-    }
-}
-
-/// The calls of a row that have failed, or that only a guess excuses.
+/// The calls of a row that have failed, as far as they concern the subject.
 pub fn doubtful_calls(entry: &Entry) -> u64 {
     // A client's failures are a finding about its server too, unless their cause is at the client.
     let is_of_other =
         entry.subject == Some(Side::Server) && !matches!(entry.peer, Peer::Client(..));
-    let failed = if is_of_other { 0 } else { entry.row.failed };
-    sum(guesses(entry).map(|(_, count)| count)).saturating_add(failed)
+    entry.row.failed
+        - if is_of_other {
+            entry.row.unexplained
+        } else {
+            0
+        }
 }
 
 /// Lookups have rows of their own, and a datagram for all hosts or for a group is dropped by each host that does not want it.

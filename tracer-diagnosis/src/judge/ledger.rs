@@ -1,10 +1,10 @@
 //! The calls that a question is about, with one row for each caller and server:
 //!
 //! ```text
-//! seen = served + waiting + excused + failed
+//! seen = served + waiting + corrected + expected + failed
 //! ```
 //!
-//! The counters and flows give `seen` and `served`. Findings and excuses only divide the calls that were not served. What none of
+//! The counters and flows give `seen` and `served`. Findings, corrections and declarations only divide the calls that were not served. What none of
 //! them covers has failed, so no rule of an earlier stage can make a failure vanish. If they claim more calls than were counted,
 //! the row does not balance, and a test of all recordings fails.
 
@@ -12,7 +12,7 @@ mod row;
 mod sources;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::mem::{discriminant, take};
+use std::mem::take;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use tracer_common::{Hook, tcp::Outcome};
@@ -22,7 +22,7 @@ use tracer_model::{
     owner::{OwnerKind, OwnerRef},
 };
 
-use self::row::Column;
+use self::row::{Column, EARLIER_POD};
 pub use self::{
     row::{Peer, Row},
     sources::Sources,
@@ -30,12 +30,12 @@ pub use self::{
 use super::question::Question;
 use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::causes::explanation::Blame;
-use crate::evidence::Failure;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::traffic::Connections;
-use crate::link::{chain::Chain, fault::Weight};
-use crate::symptoms::{Symptom, What, count::sum, excuse::Excuse};
-use crate::thresholds::{FEW, are_many, ratio};
+use crate::evidence::{Evidence, Failure};
+use crate::link::{chain::Chain, fault::Weight, standing};
+use crate::symptoms::{Symptom, What, count::sum};
+use crate::thresholds::ratio;
 
 /// A node, `NS/NAME` of its pod, and the other end.
 pub type Ends<'a> = (&'a str, &'a str, Peer);
@@ -105,27 +105,6 @@ pub(super) fn entries<'a>(
         .collect()
 }
 
-/// Books what no finding and no excuse covers. `rows`: those of one pod in one direction.
-fn close(rows: &mut [Entry]) {
-    let Entry { node, pod, .. } = rows[0];
-    let is_few = |row: &Row| !are_many(row.rest, row.seen);
-    let few = rows
-        .iter()
-        .filter(|of| of.subject.is_some() && is_few(&of.row));
-    // A node sends only the flows with failures for some questions, so its counter has the pod's other calls.
-    let calls = sum(rows.iter().map(|of| of.row.seen))
-        .max(node.evidence.counters.attempts(pod, Signal::Connect));
-    // A few failures at each of many servers are an outage too.
-    let are_many_in_all = are_many(sum(few.map(|of| of.row.rest)), calls);
-    for Entry { row, subject, .. } in rows {
-        match (is_few(row), subject.is_some()) {
-            (false, false) => row.forget(row.rest),
-            (few, true) if !few || are_many_in_all => row.book(Column::Unexplained, row.rest),
-            _ => row.book(Excuse::TooFew.into(), row.rest),
-        }
-    }
-}
-
 impl<'a> Ledger<'a> {
     pub(super) fn of(entries: Vec<Entry<'a>>) -> Self {
         let row = |of: Entry<'a>| ((of.node.name, of.pod, of.peer), of.row);
@@ -183,16 +162,19 @@ fn ends<'a>(node: Node<'a>, symptom: &Symptom<'a>) -> Option<Ends<'a>> {
 }
 
 /// `weight`: that of its finding, if it is in one.
-fn column(Seen { symptom, cause, .. }: Seen, weight: Option<Weight>) -> Option<Column> {
+fn column(
+    evidence: &Evidence,
+    Seen { symptom, cause, .. }: Seen,
+    weight: Option<Weight>,
+) -> Option<Column> {
+    let is_expected = || standing::expected(evidence, symptom).is_some();
     Some(match (cause.blame, weight) {
-        (Blame::Harmless | Blame::Past, _) => {
-            Column::Excused(cause.excuse.map_or(cause.id.name, Excuse::name))
-        }
-        (Blame::Undecided, _) => Column::Undecided(cause.id.name),
-        (_, Some(Weight::Warning)) if symptom.failed < FEW => Excuse::TooFew.into(),
-        (_, Some(Weight::Elsewhere | Weight::Warning | Weight::Node)) => Column::Failed,
-        (_, None) if symptom.is_pod_replaced => Excuse::EarlierPod.into(),
-        _ => return None,
+        (Blame::Harmless, _) => Column::Corrected(cause.id.name),
+        (_, Some(Weight::Node)) => Column::Failed,
+        _ if is_expected() => Column::Expected,
+        (_, Some(_)) => Column::Failed,
+        (_, None) if symptom.is_pod_replaced => Column::Corrected(EARLIER_POD),
+        (_, None) => return None,
     })
 }
 
@@ -282,8 +264,8 @@ impl<'a> Sorter<'a, '_> {
                 let earlier = self
                     .question
                     .is_of_earlier_pod(self.node, symptom)
-                    .then_some(Excuse::EarlierPod.into());
-                let column = earlier.or(column(seen, weight));
+                    .then_some(Column::Corrected(EARLIER_POD));
+                let column = earlier.or(column(self.node.evidence, seen, weight));
                 self.rows
                     .entry(ends)
                     .or_default()
@@ -486,19 +468,23 @@ impl<'a> Sorter<'a, '_> {
 
     fn finish(mut self) -> Vec<Entry<'a>> {
         let rows = take(&mut self.rows);
-        let entry = |(ends, sources): (Ends<'a>, Sources<'a>)| Entry {
-            node: self.node,
-            pod: ends.1,
-            peer: ends.2,
-            subject: self.side_of_subject(ends, &sources),
-            row: sources.row(self.node.evidence, ends.1, ends.2),
-            sources,
+        let entry = |(ends, sources): (Ends<'a>, Sources<'a>)| {
+            let subject = self.side_of_subject(ends, &sources);
+            let mut row = sources.row(self.node.evidence, ends.1, ends.2);
+            match subject {
+                Some(_) => row.book(Column::Unexplained, row.rest),
+                None => row.forget(row.rest),
+            }
+            Entry {
+                node: self.node,
+                pod: ends.1,
+                peer: ends.2,
+                subject,
+                row,
+                sources,
+            }
         };
-        let mut entries: Vec<Entry> = rows.into_iter().map(entry).collect();
-        let is_alike =
-            |a: &Entry, b: &Entry| a.pod == b.pod && discriminant(&a.peer) == discriminant(&b.peer);
-        entries.chunk_by_mut(is_alike).for_each(close);
-        entries
+        rows.into_iter().map(entry).collect()
     }
 }
 

@@ -8,16 +8,13 @@ mod question;
 mod rank;
 mod select;
 
-pub use self::diagnose::{explain, explain_at, explain_some};
+pub use self::diagnose::{explain, explain_some};
 pub use self::question::Question;
 use self::{
     health::{Doubts, Health, Watched},
     ledger::{Entry, Extent, Ledger},
 };
-use crate::causes::{
-    diagnoses::{Diagnoses, Seen},
-    sensitivity::Sensitivity,
-};
+use crate::causes::diagnoses::{Diagnoses, Seen};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::link::chain::{self, Chain};
 use crate::link::upstream::{self, Upstream};
@@ -25,7 +22,9 @@ use crate::link::{incident::Incident, protocol_errors::ProtocolErrors};
 
 /// All ids that a finding may have.
 pub fn cause_ids() -> std::collections::BTreeSet<&'static str> {
-    crate::expected::ids().chain(crate::causes::ids()).collect()
+    crate::corrections::ids()
+        .chain(crate::causes::ids())
+        .collect()
 }
 
 /// All that is decided.
@@ -52,7 +51,7 @@ impl<'a> Judgement<'a> {
     /// The state of the subject, and the calls that make it a warning if no finding does.
     pub fn health(&self, cluster: &Cluster<'a>, question: &Question) -> (Health, Doubts<'a>) {
         let doubts = || Doubts::of(cluster, self.entries(cluster, question), &self.chains);
-        Health::of((&self.ledger, &self.chains), self.watched, doubts)
+        Health::of(&self.chains, self.watched, doubts)
     }
 
     /// All rows of the ledger with their evidence, also those that no verdict needs.
@@ -63,14 +62,11 @@ impl<'a> Judgement<'a> {
 
 /// Judges, and passes the result to `then`, because it borrows from each step.
 pub fn judge<T>(cluster: &Cluster, question: &Question, then: impl FnOnce(&Judgement) -> T) -> T {
-    let sensitivity = question.sensitivity;
-    diagnose::diagnose(cluster, sensitivity, |diagnosed| {
+    diagnose::diagnose(cluster, |diagnosed| {
         // Links: from symptoms to faults, incidents and chains.
         let mut states = diagnosed.objects.states();
         states.extend(diagnosed.slowed);
-        let errors = (sensitivity == Sensitivity::High)
-            .then(|| ProtocolErrors::of(cluster))
-            .flatten();
+        let errors = ProtocolErrors::of(cluster);
         let diagnoses = diagnosed.best.iter().copied();
         let (faults, is_blameless) =
             select::all_faults(cluster, question, diagnoses, &states, errors.as_ref());

@@ -2,7 +2,6 @@
 
 use tracer_model::question::Scope;
 
-use crate::causes::sensitivity::Sensitivity;
 use crate::evidence::cluster::Node;
 use crate::symptoms::Symptom;
 
@@ -12,8 +11,6 @@ pub struct Question<'a> {
     pub scope: &'a Scope,
     /// The node that it is about, or that has the only pod that it is about.
     pub home: Option<Node<'a>>,
-    /// How much must fail.
-    pub sensitivity: Sensitivity,
 }
 
 impl Question<'_> {

@@ -60,8 +60,8 @@ fn urgency(chain: &Chain) -> Urgency {
     let parts = || chain.incidents().flat_map(|incident| &incident.parts);
     match chain.weight() {
         Weight::Harmless => Urgency::Harmless,
-        Weight::Few if chain.root.is_over() => Urgency::FewAndOver,
-        Weight::Few => Urgency::Few,
+        Weight::Noted if chain.root.is_over() => Urgency::FewAndOver,
+        Weight::Noted => Urgency::Few,
         _ if parts().all(|part| part.is_over) => Urgency::Over,
         _ if parts().all(|part| part.fault.has_stopped(&part.node.evidence.counters)) => {
             Urgency::Stopped

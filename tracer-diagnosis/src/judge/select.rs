@@ -6,7 +6,7 @@ use tracer_model::question::Scope;
 
 use super::question::Question;
 use crate::causes::diagnoses::{Diagnoses, Seen};
-use crate::causes::{explanation::Blame, kubernetes::BadState, sensitivity::was_given_up};
+use crate::causes::{explanation::Blame, kubernetes::BadState};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::link::fault::{Scale, Weight, faults, faults_of_verdict};
 use crate::link::{incident::Part, objects, protocol_errors::ProtocolErrors};
@@ -57,7 +57,7 @@ pub(super) fn harmless<'a>(
     let all = nodes.flat_map(|(node, diagnoses)| diagnoses.all().map(|seen| (*node, seen)));
     all.filter(|(node, Seen { symptom, cause, .. })| {
         let mut pods = symptom.pod.into_iter().chain(symptom.called_pod());
-        cause.blame <= Blame::Undecided
+        cause.blame <= Blame::Nobody
             && (scope.has_node(node.name) || pods.any(|pod| scope.has_pod(pod)))
     })
     .collect()
@@ -80,7 +80,14 @@ fn has_own_evidence(cluster: &Cluster, client: std::net::IpAddr) -> bool {
                         .is_some_and(|called| connections.leads_to_subject(called))
             })
     };
-    connections.has_watched_pod(client) && node.is_none_or(shows_calls)
+    let had_client = |node: &Node| {
+        let mut former = node.evidence.counters.snapshot.addresses.former.iter();
+        former.any(|of| of.address == client)
+    };
+    !connections.scope.is_specific()
+        && cluster.nodes.len() > 1
+        && cluster.nodes.iter().any(had_client)
+        || connections.has_watched_pod(client) && node.is_none_or(shows_calls)
 }
 
 /// The faults of a node that the question is about, the worst first, and its others.
@@ -95,15 +102,7 @@ fn parts<'a>(
     let mut pod = scope.only_pod().filter(|_| is_home);
     let (mut seen, mut scale) = match pod {
         Some(pod) => (diagnoses.pod(pod), Scale::Pod(pod)),
-        None if is_home || scope.has_node(node.name) => (
-            diagnoses
-                .node()
-                .into_iter()
-                .map(|seen| diagnoses.asked(seen.place))
-                .chain(diagnoses.waits())
-                .collect(),
-            Scale::Node,
-        ),
+        None if is_home || scope.has_node(node.name) => (diagnoses.node(), Scale::Node),
         None => (diagnoses.scope(scope), Scale::EachPod),
     };
     // A workload with one pod also has its deleted pods, and its Services.
@@ -136,8 +135,9 @@ fn parts<'a>(
             };
             is_for_subject && !known.contains(&seen.place)
         });
-        let served = served.map(|seen| diagnoses.asked(seen.place));
-        seen.extend(served.filter(|seen| seen.counts_if_asked));
+        seen.extend(served.filter(|Seen { symptom, cause, .. }| {
+            cause.blame > Blame::Past && (symptom.is_own_call() || symptom.is_stopped_call)
+        }));
     }
     // A server's counts stand in for the client's events only if the client's node does not show them.
     seen.retain(|Seen { symptom, .. }| {
@@ -150,19 +150,7 @@ fn parts<'a>(
     seen.retain(|of| !is_of_predecessor(of));
     let places: HashSet<usize> = seen.iter().map(|of| of.place).collect();
     let mut rest = diagnoses.node();
-    // However few they are, the failures of a proxy or a DNS server may explain its errors.
-    for of in &mut rest {
-        let is_of_dns_server = of.symptom.is_call_to_api_server()
-            && (of.symptom.pod).is_some_and(|pod| node.evidence.counters.serves_dns(pod));
-        if is_of_dns_server || errors.is_some_and(|errors| errors.is_call_of_gateway(of.symptom)) {
-            *of = diagnoses.asked(of.place);
-        }
-    }
-    rest.retain(|of| {
-        !places.contains(&of.place)
-            && (!of.symptom.is_below_threshold || of.counts_if_asked)
-            && !is_of_predecessor(of)
-    });
+    rest.retain(|of| !places.contains(&of.place) && !is_of_predecessor(of));
     [(seen, scale, true), (rest, Scale::EachPod, false)].map(|(mut seen, scale, is_asked)| {
         seen.retain(|of| !errors.is_some_and(|errors| errors.replace(of.symptom)));
         let faults = faults_of_verdict(node.evidence, seen, scale).into_iter();
@@ -171,9 +159,7 @@ fn parts<'a>(
             if !is_asked || question.home.is_some() && !is_home {
                 fault.weight = fault.weight.min(Weight::Elsewhere);
             }
-            let is_untested =
-                |of: &Seen| of.counts_if_asked && was_given_up(node.evidence, of.symptom);
-            let is_over = fault.is_over(node.evidence) && !fault.seen.iter().all(is_untested);
+            let is_over = fault.is_over(node.evidence);
             Part {
                 node,
                 fault,

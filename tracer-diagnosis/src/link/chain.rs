@@ -72,7 +72,7 @@ impl<'a> Chain<'a> {
 
     /// True if other nodes may show more about it.
     pub fn is_worth_following(&self) -> bool {
-        self.weight() > Weight::Harmless || self.seen().any(|(_, seen)| seen.is_provisional())
+        self.weight() > Weight::Harmless
     }
 
     /// How bad it is. A warning that has failing calls as its effect is no longer a mere warning.
@@ -237,7 +237,7 @@ impl<'a> Index<'a> {
                 .parts
                 .iter()
                 .chain(&incident.unasked)
-                .filter(|of| of.fault.weight > Weight::Few);
+                .filter(|of| of.fault.may_lead_to_others());
             for (node, seen) in
                 parts.flat_map(|part| part.fault.seen.iter().map(|seen| (part.node, *seen)))
             {
@@ -278,7 +278,7 @@ impl<'a> Index<'a> {
         let (_, main) = effect
             .seen()
             .next()
-            .filter(|(_, of)| of.cause.blame > Blame::Undecided)?;
+            .filter(|(_, of)| of.cause.blame > Blame::Nobody)?;
         let wrong = |of: &Symptom<'a>| self.addresses.get(&(of.pod?, of.called?.ip()));
         if let Some(lookup) = wrong(main.symptom).filter(|_| {
             effect
@@ -318,7 +318,10 @@ impl<'a> Index<'a> {
             main.symptom.lookup_cause().is_some() || main.symptom.rule == Rule::ServerDoesNotAnswer;
         let candidates = self.calls.get(server)?.iter().take(MOST_CANDIDATES);
         let candidates = candidates.filter(|of| {
-            of.incident != place && (effect.is_over() || !incidents[of.incident].is_over())
+            of.incident != place
+                && (effect.is_over() || !incidents[of.incident].is_over())
+                && (incidents[of.incident].weight() > Weight::Noted
+                    || main.symptom.pod != Some(server))
         });
         let rate = |calls: &Calls| {
             let Onset([since, before]) = calls.onset();

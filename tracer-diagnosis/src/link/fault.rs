@@ -9,18 +9,19 @@ use std::time::SystemTime;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tracer_common::tcp::Outcome;
 use tracer_model::{
     event::{FailureKind, Signal},
+    past::Past,
     rule::Rule,
 };
 
 pub use self::{onset::failing_calls, share::attempts_since_first_failure};
 use super::merge::{join_missing_names, merge};
+use super::standing::Standing;
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, Certainty, Explanation, UNKNOWN};
 use crate::evidence::hop::Hop;
-use crate::evidence::{Evidence, counters::Counters};
+use crate::evidence::{Evidence, counters::Counters, rows::worst};
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{CLIENTS_STOPPED, FEW, SMALL_SHARE, ratio};
 
@@ -30,11 +31,12 @@ use crate::thresholds::{CLIENTS_STOPPED, FEW, SMALL_SHARE, ratio};
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Weight {
-    /// It is normal, or has been over for the whole window.
+    /// It is no failed call, is declared as expected, or has been over for the whole window.
     #[serde(rename = "past")]
     Harmless,
-    /// So little fails that nobody needs to act.
-    Few,
+    /// Calls or packets fail, and no fact shows an outage.
+    #[serde(alias = "few")]
+    Noted,
     /// Something fails, and this node works as it should.
     Elsewhere,
     /// Calls are slow, or may fail soon.
@@ -61,6 +63,8 @@ pub struct Fault<'a> {
     pub seen: Vec<Seen<'a>>,
     /// How bad it is.
     pub weight: Weight,
+    /// What its failed calls mean for the state.
+    pub standing: Standing<'a>,
     /// The largest share of lookups, connects or other attempts that fail because of it, 0 to 1.
     pub share: f64,
     /// How many failed, of all kinds.
@@ -71,40 +75,35 @@ pub struct Fault<'a> {
 }
 
 /// The faults of these symptoms, the worst first.
-pub fn faults<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>, scale: Scale) -> Vec<Fault<'a>> {
-    rank(&evidence.counters, merge(evidence, seen), scale)
+pub fn faults<'a>(evidence: &Evidence<'a>, seen: Vec<Seen<'a>>, scale: Scale) -> Vec<Fault<'a>> {
+    rank(evidence, merge(evidence, seen), scale)
 }
 
 /// The same for a verdict, which has one finding for the missing names of a pod.
 pub fn faults_of_verdict<'a>(
-    evidence: &Evidence,
+    evidence: &Evidence<'a>,
     seen: Vec<Seen<'a>>,
     scale: Scale,
 ) -> Vec<Fault<'a>> {
-    rank(
-        &evidence.counters,
-        join_missing_names(merge(evidence, seen)),
-        scale,
-    )
+    rank(evidence, join_missing_names(merge(evidence, seen)), scale)
 }
 
-fn rank<'a>(counters: &Counters, merged: Vec<Vec<Seen<'a>>>, scale: Scale) -> Vec<Fault<'a>> {
+fn rank<'a>(evidence: &Evidence<'a>, merged: Vec<Vec<Seen<'a>>>, scale: Scale) -> Vec<Fault<'a>> {
     let mut faults: Vec<Fault> = merged
         .into_iter()
-        .filter_map(|seen| Fault::of(counters, seen, scale))
+        .filter_map(|seen| Fault::of(evidence, seen, scale))
         .collect();
-    // Faults that are each too small to matter may matter together.
+    // Faults of the node that are each too small to make it sick may do so together.
     let mut small: BTreeMap<Rule, Vec<&mut Fault>> = BTreeMap::new();
-    for fault in faults
-        .iter_mut()
-        .filter(|of| of.weight == Weight::Few && of.blame >= Blame::Elsewhere)
-    {
+    for fault in faults.iter_mut().filter(|of| {
+        of.weight != Weight::Node && of.blame == Blame::Node && of.standing != Standing::PodEnds
+    }) {
         small.entry(fault.main().rule).or_default().push(fault);
     }
     for small in small.into_values() {
         if small.iter().map(|fault| fault.failed).sum::<u64>() >= FEW {
             for fault in small {
-                fault.weight = weight_of(fault.blame);
+                fault.weight = Weight::Node;
             }
         }
     }
@@ -117,19 +116,10 @@ fn rank<'a>(counters: &Counters, merged: Vec<Vec<Seen<'a>>>, scale: Scale) -> Ve
     faults
 }
 
-const fn weight_of(blame: Blame) -> Weight {
-    match blame {
-        Blame::Harmless | Blame::Past => Weight::Harmless,
-        Blame::Undecided | Blame::Minor => Weight::Few,
-        Blame::Elsewhere | Blame::Involved => Weight::Elsewhere,
-        Blame::Warning => Weight::Warning,
-        Blame::Node | Blame::Table => Weight::Node,
-    }
-}
-
 impl<'a> Fault<'a> {
     /// `None` for what happens now and then on every network.
-    fn of(counters: &Counters, seen: Vec<Seen<'a>>, scale: Scale) -> Option<Self> {
+    fn of(evidence: &Evidence<'a>, seen: Vec<Seen<'a>>, scale: Scale) -> Option<Self> {
+        let counters = &evidence.counters;
         let failed = seen
             .iter()
             .fold(0, |sum: u64, of| sum.saturating_add(of.symptom.failed));
@@ -139,7 +129,9 @@ impl<'a> Fault<'a> {
             // The table is not known to have harmed this pod.
             (Blame::Table, What::State, Scale::Pod(_)) => Blame::Warning,
             // A filter may block a client on purpose, but its server must know.
-            (Blame::Minor, ..) if seen.is_incoming || seen.counts_if_asked => Blame::Involved,
+            (Blame::Minor, ..) if seen.is_incoming || seen.symptom.is_stopped_call => {
+                Blame::Involved
+            }
             // Its server is healthy.
             (Blame::Node | Blame::Table, ..)
                 if seen.is_incoming && seen.cause.hop != Some(Hop::ServerPod) =>
@@ -155,41 +147,46 @@ impl<'a> Fault<'a> {
             failed >= FEW && cause.id != UNKNOWN && cause.certainty == Certainty::Observed
         };
         let is_usual_delay = failed < 2 || is_small_share && !is_explained;
-        let counts_if_asked = seen.iter().any(|of| of.counts_if_asked);
-        // One connection may have been cancelled, and one packet lost.
-        if seen.iter().all(|of| of.is_incoming) && failed < 2 && !counts_if_asked
-            || seen.iter().all(|of| of.symptom.is_slow()) && is_usual_delay
+        let is_slow = seen.iter().all(|of| of.symptom.is_slow());
+        // One packet may be lost on any network.
+        let is_one_packet =
+            |of: &Seen| of.symptom.what == What::Packets && !of.symptom.is_stopped_call;
+        if seen.iter().all(|of| of.is_incoming && is_one_packet(of)) && failed < 2
+            || is_slow && is_usual_delay
         {
             return None;
         }
         // These have passed a threshold of their own.
-        let is_proven = |seen: &Seen| match seen.symptom.rule {
-            _ if seen.cause.rule == Some(Rule::PathDegraded) => true,
-            Rule::DnsOverTcpBlocked | Rule::DuplicateAddress | Rule::ObjectState => true,
-            Rule::ConnectsFail
-            | Rule::DnsKilledHere
-            | Rule::DnsKilledElsewhere
-            | Rule::ReceiveBufferFull => seen.is_incoming && blame != Blame::Node,
-            _ => blame != Blame::Node,
+        let is_proven = |seen: &Seen| {
+            use Rule::{DnsOverTcpBlocked, DuplicateAddress, ObjectState};
+            seen.cause.rule == Some(Rule::PathDegraded)
+                || matches!(
+                    seen.symptom.rule,
+                    DnsOverTcpBlocked | DuplicateAddress | ObjectState
+                )
         };
-        let is_small = failed < FEW && is_small_share && !seen.iter().any(is_proven);
-        let is_small = is_small || seen.iter().all(|of| of.symptom.is_below_threshold);
-        let weight = match blame {
-            // So few failures do not make a node sick.
-            Blame::Node if counts_if_asked && is_small => Weight::Elsewhere,
-            blame if counts_if_asked => weight_of(blame),
-            Blame::Elsewhere
-                if failed == 1
-                    && seen[0].rule() == Rule::ConnectionsUnanswered
-                    && seen[0].symptom.what != What::Established(Outcome::Stalled) =>
-            {
-                Weight::Harmless
+        // So few failures do not make a node sick.
+        let is_small = failed < FEW && is_small_share && !seen.iter().any(is_proven)
+            || seen.iter().all(|of| of.symptom.is_weak);
+        let standings = seen
+            .iter()
+            .map(|of| Standing::of(evidence, of.symptom, of.cause));
+        let standing = standings.max()?;
+        let weight = match (blame, standing) {
+            (Blame::Table, _) => Weight::Node,
+            (Blame::Node, Standing::PodEnds) => Weight::Noted,
+            (Blame::Node, _) if !is_small => Weight::Node,
+            (Blame::Harmless | Blame::Past, _) | (_, Standing::Expected(_)) => Weight::Harmless,
+            (Blame::Warning, _) => Weight::Warning,
+            (Blame::Elsewhere | Blame::Involved, _) if is_slow => Weight::Warning,
+            (Blame::Elsewhere | Blame::Involved | Blame::Node, Standing::Fails(_)) => {
+                Weight::Elsewhere
             }
-            Blame::Elsewhere | Blame::Involved | Blame::Node if is_small => Weight::Few,
-            blame => weight_of(blame),
+            _ => Weight::Noted,
         };
         Some(Self {
-            onset: onset::remembered(counters, &seen),
+            onset: onset::of_past(&seen).or_else(|| onset::remembered(counters, &seen)),
+            standing,
             seen,
             weight,
             share,
@@ -208,6 +205,19 @@ impl<'a> Fault<'a> {
         self.seen[0].cause
     }
 
+    /// False for failures that have too little evidence to explain others.
+    pub fn may_lead_to_others(&self) -> bool {
+        self.weight > Weight::Noted
+            || self.weight == Weight::Noted
+                && self.blame >= Blame::Elsewhere
+                && !self.symptoms().all(|of| of.is_weak)
+    }
+
+    /// The past that says most about its calls.
+    pub fn past(&self) -> Option<&'a Past> {
+        worst(self.symptoms().filter_map(|of| of.past))
+    }
+
     /// The rule of its finding.
     pub fn rule(&self) -> Rule {
         self.cause().rule.unwrap_or_else(|| self.seen[0].rule())
@@ -221,7 +231,8 @@ impl<'a> Fault<'a> {
     /// True if the cause or the server is on this node, whoever is at fault.
     pub fn involves_this_node(&self, evidence: &Evidence) -> bool {
         let is_here = |of: &Symptom| of.is_server_here(evidence) && !of.is_server_end;
-        self.weight > Weight::Few && (self.blame > Blame::Elsewhere || self.symptoms().any(is_here))
+        self.weight > Weight::Noted
+            && (self.blame > Blame::Elsewhere || self.symptoms().any(is_here))
     }
 
     /// True if nothing has failed for so long that its clients must have stopped calling. A full table stays full.

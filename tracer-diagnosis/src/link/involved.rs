@@ -107,9 +107,9 @@ impl Involved {
             add(&mut found.services, symptom.service().map(str::to_owned));
             add(
                 &mut found.ports,
-                missed_port(seen).filter(|_| cause.blame >= Blame::Undecided),
+                missed_port(seen).filter(|_| cause.blame >= Blame::Nobody),
             );
-            if cause.blame <= Blame::Undecided {
+            if cause.blame <= Blame::Nobody {
                 continue;
             }
             found.has_findings = true;

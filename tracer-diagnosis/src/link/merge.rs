@@ -70,7 +70,7 @@ pub fn join_missing_names(faults: Vec<Vec<Seen<'_>>>) -> Vec<Vec<Seen<'_>>> {
         let is_vague = cause.id.has(Trait::VagueName)
             && found.is_none_or(|found| found.relation == Relation::Nothing);
         let is_malformed = symptom.missing_name.is_some_and(|name| name.flaw.is_some());
-        (cause.blame >= Blame::Undecided && (is_vague || is_malformed)).then_some(is_malformed)
+        (is_vague || is_malformed).then_some(is_malformed)
     };
     let (mut sets, mut first_with) = (Sets::new(faults.len()), HashMap::new());
     for (place, fault) in faults.iter().enumerate() {
@@ -94,9 +94,6 @@ pub fn join_missing_names(faults: Vec<Vec<Seen<'_>>>) -> Vec<Vec<Seen<'_>>> {
             )
         };
         group.sort_by_key(|fault| rank(&fault[0]));
-        // Other questions do not count the names that may be optional.
-        let blame = group[0][0].cause.blame;
-        group.retain(|fault| fault[0].cause.blame > Blame::Undecided || blame <= Blame::Undecided);
         group.concat()
     };
     sets.groups(faults).into_values().map(join).collect()
@@ -127,7 +124,7 @@ fn lacks_details(evidence: &Evidence, seen: &Seen) -> bool {
     let Seen { symptom, cause, .. } = seen;
     let lacks_drops =
         cause.id == UNKNOWN && evidence.drops.has_gaps && symptom.lookup_cause().is_none();
-    cause.blame > Blame::Undecided
+    cause.blame > Blame::Nobody
         && (symptom.is_call() && !symptom.is_server_end && symptom.events.is_empty() || lacks_drops)
 }
 
@@ -143,7 +140,7 @@ fn attach<'a>(vague: Vec<Seen<'a>>, clear: &[Seen<'a>]) -> (Vec<(usize, Seen<'a>
     for (place, seen) in clear
         .iter()
         .enumerate()
-        .filter(|(_, of)| of.cause.blame > Blame::Undecided)
+        .filter(|(_, of)| of.cause.blame > Blame::Nobody)
     {
         for address in [None, seen.symptom.called, seen.symptom.server] {
             let target = targets
@@ -156,8 +153,12 @@ fn attach<'a>(vague: Vec<Seen<'a>>, clear: &[Seen<'a>]) -> (Vec<(usize, Seen<'a>
     }
     let (mut attached, mut rest) = (Vec::new(), Vec::new());
     for seen in vague {
+        let has_stopped = |target: usize| {
+            let times = seen.symptom.last().zip(clear[target].symptom.last());
+            times.is_some_and(|(own, other)| seconds_between(own, other) >= CLIENTS_STOPPED)
+        };
         match targets.get(&(kind(seen.symptom), seen.symptom.server)) {
-            Some(Some(target)) => attached.push((*target, seen)),
+            Some(Some(target)) if !has_stopped(*target) => attached.push((*target, seen)),
             _ => rest.push(seen),
         }
     }

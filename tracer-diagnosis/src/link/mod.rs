@@ -15,4 +15,5 @@ pub mod merge;
 pub(crate) mod objects;
 mod overload;
 pub(crate) mod protocol_errors;
+pub mod standing;
 pub mod upstream;

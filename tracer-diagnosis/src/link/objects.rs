@@ -26,7 +26,7 @@ pub fn parts<'a>(
         .collect();
     let serious = asked
         .iter()
-        .filter(|of| of.fault.weight > Weight::Few && !of.is_over);
+        .filter(|of| of.fault.weight > Weight::Noted && !of.is_over);
     let shown = Involved::of(
         serious.flat_map(|part| part.fault.seen.iter().map(|seen| (part.node, *seen))),
     );
@@ -73,7 +73,6 @@ pub fn parts<'a>(
             symptom,
             cause,
             is_incoming: false,
-            counts_if_asked: false,
             place: 0,
             fault: None,
         };

@@ -18,7 +18,7 @@ pub(super) fn effects(incidents: &[Incident]) -> Vec<(usize, usize)> {
         incidents
             .iter()
             .enumerate()
-            .filter(|(_, incident)| incident.is_asked() && incident.weight() > Weight::Few)
+            .filter(|(_, incident)| incident.is_asked() && incident.weight() > Weight::Noted)
     };
     let mut services: BTreeMap<SocketAddr, Vec<(u8, usize)>> = BTreeMap::new();
     for (place, incident) in serious().filter(|(_, incident)| !incident.is_over()) {

@@ -1,7 +1,6 @@
-//! The faults that error answers and failed handshakes add to a verdict. They belong to the applications, so only a question
-//! with a [high sensitivity](crate::causes::sensitivity) has them: no alert, Kubernetes Event or trace does.
+//! The faults that error answers and failed handshakes add to a verdict.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use tracer_model::rule::Rule;
 
@@ -11,7 +10,7 @@ use crate::causes::explanation::Explained;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::link::fault::{Scale, faults};
 use crate::link::incident::Part;
-use crate::locate::route::Routes;
+use crate::locate::{past::Pasts, route::Routes};
 use crate::symptoms::{
     Symptom,
     errors::{Finder, ports::Ports},
@@ -21,8 +20,6 @@ use crate::thresholds::SKEW;
 /// The explained errors of all nodes.
 pub struct ProtocolErrors<'a> {
     ports: Ports<'a>,
-    /// The pods that answer with 502, 503 or 504.
-    gateways: HashSet<&'a str>,
     /// By the node's name, and by whether the question is about them.
     found: BTreeMap<(&'a str, bool), (Node<'a>, Vec<Explained<'a>>)>,
 }
@@ -37,34 +34,23 @@ impl<'a> ProtocolErrors<'a> {
         let (ports, mut found) = (Ports::of(cluster), BTreeMap::new());
         let finder = |node: &Node<'a>| (node.name, (*node, Finder::new(cluster, *node, &ports)));
         let finders: BTreeMap<_, _> = cluster.nodes.iter().map(finder).collect();
-        let routes = Routes::of(cluster);
+        let (routes, pasts) = (Routes::of(cluster), Pasts::of(&cluster.nodes));
         for (name, flow) in flows {
             let (node, finder) = &finders[name];
             for (mut symptom, is_asked) in finder.symptoms(flow) {
                 routes.locate(*node, &mut symptom);
+                symptom.past = pasts.find(node.evidence, &symptom);
                 let (_, all) = found.entry((name, is_asked)).or_insert((*node, Vec::new()));
                 all.extend(causes::protocol::explain(&symptom).map(|cause| (symptom, cause)));
             }
         }
-        let errors = found
-            .values()
-            .flat_map(|(_, all)| all)
-            .filter_map(|(of, _)| of.errors.as_deref());
-        let gateways = errors
-            .filter(|of| of.are_of_gateway())
-            .flat_map(|of| &of.servers)
-            .copied()
-            .collect();
-        Some(Self {
-            ports,
-            gateways,
-            found,
-        })
+        Some(Self { ports, found })
     }
 
-    /// True for the failing calls of a pod that answers with 502, 503 or 504.
-    pub fn is_call_of_gateway(&self, symptom: &Symptom) -> bool {
-        symptom.is_own_call() && symptom.pod.is_some_and(|pod| self.gateways.contains(pod))
+    /// The errors that the question is about.
+    pub fn asked(&self) -> impl Iterator<Item = &Explained<'a>> {
+        let asked = self.found.iter().filter(|((_, is_asked), _)| *is_asked);
+        asked.flat_map(|(_, (_, all))| all)
     }
 
     /// True for closes and resets that are counted among these errors.
@@ -83,7 +69,6 @@ impl<'a> ProtocolErrors<'a> {
                     symptom,
                     cause,
                     is_incoming: false,
-                    counts_if_asked: true,
                     place,
                     fault: None,
                 });

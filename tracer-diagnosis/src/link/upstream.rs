@@ -69,7 +69,7 @@ pub struct Upstream<'a> {
 
 /// Each incident once, at the server that shows its harm best.
 pub fn find<'a>(cluster: &Cluster<'a>, incidents: &'a [Incident<'a>]) -> Vec<Upstream<'a>> {
-    let matters = |of: &Incident| of.weight() > Weight::Few;
+    let matters = |of: &Incident| of.parts.iter().any(|part| part.fault.may_lead_to_others());
     let others = incidents.iter().enumerate();
     let others: Vec<_> = others
         .filter(|(_, of)| {
@@ -82,7 +82,7 @@ pub fn find<'a>(cluster: &Cluster<'a>, incidents: &'a [Incident<'a>]) -> Vec<Ups
     // Where the subject's own calls fail, the rules of chains decide.
     let own = incidents
         .iter()
-        .filter(|of| of.is_asked() && matters(of) && !of.is_over());
+        .filter(|of| of.is_asked() && of.weight() > Weight::Harmless && !of.is_over());
     let failing: HashSet<&str> = own
         .flat_map(Incident::seen)
         .filter_map(|(_, of)| of.symptom.called_pod())

@@ -1,6 +1,6 @@
 //! All that shows where the calls of a symptom fail, before any cause is looked for.
 
-use super::{lookups::Lookups, next_hops::NextHops, refusing, route::Routes, traced};
+use super::{lookups::Lookups, next_hops::NextHops, past::Pasts, refusing, route::Routes, traced};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::trace::{self, Traces};
 use crate::symptoms::Symptom;
@@ -12,6 +12,7 @@ pub struct Locator<'a> {
     traces: Traces<'a>,
     lookups: Lookups<'a>,
     next_hops: NextHops<'a>,
+    pasts: Pasts<'a>,
 }
 
 impl<'a> Locator<'a> {
@@ -25,6 +26,7 @@ impl<'a> Locator<'a> {
             traces: parts.collect(),
             lookups: Lookups::of(nodes, cluster.map(Cluster::directory)),
             next_hops: NextHops::of(nodes),
+            pasts: Pasts::of(nodes),
         }
     }
 
@@ -33,6 +35,7 @@ impl<'a> Locator<'a> {
         if let Some(routes) = &self.routes {
             routes.locate(node, symptom);
         }
+        symptom.past = self.pasts.find(node.evidence, symptom);
         traced::locate(&self.traces, node.name, node.evidence, symptom);
         self.lookups.locate(node.name, symptom);
         self.next_hops.locate(node.name, symptom);

@@ -7,6 +7,7 @@
 //! - [`links`] finds the node or the pair of nodes at which lost or delayed packets gather.
 //! - [`lookups`] follows a lookup to the server that first fails it.
 //! - [`next_hops`] checks the neighbour entries on the way.
+//! - `past` finds what the calls did before.
 //! - [`refusing`] finds the host that cannot answer for such an entry, because its table is full.
 
 pub mod calls;
@@ -16,6 +17,7 @@ pub mod links;
 pub mod locator;
 pub mod lookups;
 pub mod next_hops;
+pub(crate) mod past;
 mod rate;
 pub mod refusing;
 pub mod route;

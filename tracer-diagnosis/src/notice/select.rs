@@ -27,7 +27,7 @@ use crate::{
 
 /// The notices for the first of the fault's `pods`, and for the servers on this node that are at fault.
 pub fn of_fault(evidence: &Evidence, fault: &Fault, pods: &[String]) -> Vec<PodNotice> {
-    if fault.weight <= Weight::Few {
+    if fault.weight <= Weight::Noted {
         return Vec::new();
     }
     let mut chosen = first_pods(pods.iter().map(String::as_str));

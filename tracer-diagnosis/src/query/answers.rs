@@ -16,13 +16,12 @@ use tracer_model::{
 };
 
 use crate::causes::diagnoses::Seen;
-use crate::causes::sensitivity::Sensitivity;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::lookups::Lookup;
 use crate::evidence::pool::Pool;
 use crate::evidence::traffic::Connections;
 use crate::evidence::{Evidence, Failure};
-use crate::judge::{Judgement, Question, explain_at, judge};
+use crate::judge::{Judgement, Question, explain, judge};
 use crate::link::chain::Chain;
 use crate::link::fault::Weight;
 use crate::link::incident::Incident;
@@ -166,17 +165,8 @@ impl Answers {
         &self,
         then: impl FnOnce(&Cluster, &Question, &Judgement) -> T,
     ) -> Result<T> {
-        self.about_subject_at(Sensitivity::of(&self.scope), then)
-    }
-
-    /// The same with another sensitivity than that of the subject.
-    pub(crate) fn about_subject_at<T>(
-        &self,
-        sensitivity: Sensitivity,
-        then: impl FnOnce(&Cluster, &Question, &Judgement) -> T,
-    ) -> Result<T> {
         self.check_recorded()?;
-        let answer = self.judge_at(sensitivity, |cluster, question, judgement| {
+        let answer = self.judge(|cluster, question, judgement| {
             let needs_home = self.scope.only_pod().or(self.scope.node()).is_some();
             let is_known = !needs_home || question.home.is_some() || !judgement.chains.is_empty();
             is_known.then(|| then(cluster, question, judgement))
@@ -232,7 +222,7 @@ impl Answers {
 
     /// True if the verdict has a fault that is not over.
     pub fn has_present_failures(&self) -> bool {
-        let fails = |of: &Chain| of.weight() > Weight::Few && !of.root.is_over();
+        let fails = |of: &Chain| of.weight() > Weight::Noted && !of.root.is_over();
         self.judge(|_, _, judgement| judgement.chains.iter().any(fails)) == Some(true)
     }
 
@@ -331,14 +321,6 @@ impl Answers {
         &self,
         then: impl FnOnce(&Cluster, &Question, &Judgement) -> T,
     ) -> Option<T> {
-        self.judge_at(Sensitivity::of(&self.scope), then)
-    }
-
-    fn judge_at<T>(
-        &self,
-        sensitivity: Sensitivity,
-        then: impl FnOnce(&Cluster, &Question, &Judgement) -> T,
-    ) -> Option<T> {
         let scope = &self.scope;
         let all = &self.observations;
         let failures: Vec<_> = all.iter().map(Answer::failures).collect();
@@ -376,7 +358,6 @@ impl Answers {
         let question = Question {
             scope,
             home: Self::home(scope, &cluster),
-            sensitivity,
         };
         (!all.is_empty()).then(|| {
             judge(&cluster, &question, |judgement| {
@@ -398,9 +379,7 @@ impl Answers {
         // A server that no packet reaches has no figures, nor has a pod above `--max-pods`. Events still name them.
         let has_events = |node: &Node| {
             node.evidence.has_failures()
-                && explain_at(node.evidence, Sensitivity::High, |all| {
-                    all.pods().any(|of| of == pod)
-                })
+                && explain(node.evidence, |all| all.pods().any(|of| of == pod))
         };
         nodes()
             .find(has_figures)

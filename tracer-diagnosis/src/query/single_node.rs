@@ -4,31 +4,33 @@ use tracer_model::directory::Directory;
 use tracer_model::question::{Scope, Subject};
 use tracer_model::snapshot::{Pod, Snapshot};
 
-use crate::causes::sensitivity::Sensitivity;
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::{Evidence, Failure};
-use crate::judge::{Judgement, Question, explain_at};
+use crate::judge::{Judgement, Question, explain};
 use crate::link::fault::{Scale, Weight, faults};
 use crate::render;
 use crate::verdict::Verdict;
 use crate::words::name;
 
-/// Those of these pods for which, or towards which, something fails. The sensitivity is that of a question about each.
+/// Those of these pods for which, or towards which, something fails.
 pub fn reported<'a, 's>(
     snapshot: &'s Snapshot,
     failures: impl IntoIterator<Item = &'a Failure>,
     pods: impl IntoIterator<Item = &'s Pod>,
 ) -> Vec<&'s Pod> {
     let evidence = Evidence::of(snapshot, Vec::from_iter(failures));
-    explain_at(&evidence, Sensitivity::High, |diagnoses| {
+    explain(&evidence, |diagnoses| {
         let fails = |pod: &&Pod| {
             let pod = name(pod);
             let mut seen = diagnoses.pod(&pod);
             seen.retain(|of| of.is_incoming || !of.symptom.is_pod_replaced);
             let faults = faults(&evidence, seen, Scale::Pod(&pod));
-            faults
-                .iter()
-                .any(|fault| matches!(fault.weight, Weight::Node | Weight::Elsewhere))
+            faults.iter().any(|fault| {
+                matches!(
+                    fault.weight,
+                    Weight::Node | Weight::Elsewhere | Weight::Noted
+                )
+            })
         };
         pods.into_iter().filter(fails).collect()
     })
@@ -48,7 +50,7 @@ pub fn judge<'a>(
     about(
         snapshot,
         failures,
-        (&scope, Sensitivity::of(&scope)),
+        &scope,
         |cluster, question, judgement| {
             render::verdict::verdict(cluster, question, judgement, (None, Vec::new()))
         },
@@ -59,7 +61,7 @@ pub fn judge<'a>(
 pub(crate) fn about<'a, T>(
     snapshot: &Snapshot,
     failures: impl IntoIterator<Item = &'a Failure>,
-    (scope, sensitivity): (&Scope, Sensitivity),
+    scope: &Scope,
     then: impl FnOnce(&Cluster, &Question, &Judgement) -> T,
 ) -> T {
     let evidence = &Evidence::of(snapshot, Vec::from_iter(failures));
@@ -72,7 +74,6 @@ pub(crate) fn about<'a, T>(
         Question {
             scope,
             home: Some(node),
-            sensitivity,
         },
         Directory::default(),
     );

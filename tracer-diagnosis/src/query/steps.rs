@@ -86,7 +86,7 @@ impl Steps {
     }
 }
 
-fn is_settled(seen @ Seen { symptom, cause, .. }: &Seen) -> bool {
+fn is_settled(Seen { symptom, cause, .. }: &Seen) -> bool {
     let has_unknown_translation = symptom.called != symptom.server
         && symptom
             .route
@@ -97,8 +97,7 @@ fn is_settled(seen @ Seen { symptom, cause, .. }: &Seen) -> bool {
         || cause.is_partial
         || cause.lacks_facts
         || cause.id.has(Trait::Traced);
-    cause.blame <= Blame::Past && !seen.is_provisional()
-        || cause.certainty == Certainty::Observed && !is_open
+    cause.blame <= Blame::Nobody || cause.certainty == Certainty::Observed && !is_open
 }
 
 impl Answers {
@@ -139,7 +138,7 @@ impl Answers {
             if judgement
                 .chains
                 .iter()
-                .all(|chain| chain.weight() <= Weight::Few)
+                .all(|chain| chain.weight() <= Weight::Noted)
             {
                 steps.check_udp_endpoints(cluster);
             }

@@ -69,7 +69,7 @@ pub fn lasting_targets(evidence: &Evidence, diagnoses: &Diagnoses) -> Vec<Target
     seen.retain(|of| needs_trace(evidence, of) && goes_on(evidence, of.symptom));
     let faults = faults(evidence, seen, Scale::EachPod).into_iter();
     let lasting = faults.filter(|of| {
-        of.weight > Weight::Few
+        of.weight > Weight::Noted
             && !of.is_over(evidence)
             && of
                 .first()
@@ -86,10 +86,10 @@ pub fn lasting_targets(evidence: &Evidence, diagnoses: &Diagnoses) -> Vec<Target
 /// The calls of a question that need a trace. If the user asks for one, those that have stopped count too.
 pub fn lost_calls(answers: &Answers, is_asked_for: bool) -> Vec<Call> {
     let calls = answers.judge(|cluster, _, judgement| {
-        let least = if is_asked_for {
+        let least = if is_asked_for || answers.scope.is_specific() {
             Weight::Harmless
         } else {
-            Weight::Few
+            Weight::Noted
         };
         let incidents = judgement
             .chains

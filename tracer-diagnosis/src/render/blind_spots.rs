@@ -1,13 +1,12 @@
 //! What tracer has watched, and what it could not see.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
 use tracer_common::{Hook, ending::Ending, tcp::Outcome};
 use tracer_model::{event::Signal, question::Scope};
 
 use crate::evidence::{Evidence, counters::Counters};
-use crate::thresholds::{FEW, OUTAGE_SHARE, RESTART_GRACE, STALE_COUNTERS};
+use crate::thresholds::{FEW, OUTAGE_SHARE, STALE_COUNTERS};
 use crate::words::{clock, count, counted, list, span};
 
 /// In the place of an all-clear, if failed calls may have been missed.
@@ -168,22 +167,6 @@ pub fn of_agent(evidence: &Evidence, scope: &Scope, has_failures: bool) -> Vec<S
     let mut unknown = of_data_path(evidence, scope);
     if !has_failures {
         unknown.extend(idle_resets(evidence, scope));
-    }
-    let is_asked = |server: &SocketAddr| {
-        let pod = evidence.owner(server.ip()).or(evidence.peer(server.ip()));
-        scope.has_node(&snapshot.node) || pod.is_some_and(|pod| scope.has_pod(pod))
-    };
-    if let (None, Some(server)) = (
-        scope.only_pod(),
-        evidence.refusals.undecided().find(is_asked),
-    ) {
-        let name = evidence
-            .name(server)
-            .map_or_else(String::new, |name| format!(" ({name})"));
-        unknown.push(format!(
-            "whether {server}{name} is restarting, ending or down: it has just refused \
-             connections, so ask again in {RESTART_GRACE} s"
-        ));
     }
     if snapshot.read_age_seconds > STALE_COUNTERS {
         unknown.push(format!(

@@ -1,11 +1,11 @@
 //! The ledger in a verdict.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use tracer_model::past::Counts;
 
 use crate::judge::ledger::{Ends, Ledger, Peer, Row};
-use crate::symptoms::{count::sum, excuse::Excuse};
-use crate::thresholds::are_many;
 use crate::verdict::{calls::Calls, finding::Finding};
 use crate::words::{count, list};
 
@@ -22,6 +22,22 @@ pub(super) fn rows(ledger: &Ledger) -> Vec<Calls> {
     rows.into_iter().take(ROWS).map(calls).collect()
 }
 
+/// See [`Verdict::failing_rows`](crate::Verdict::failing_rows).
+pub(super) fn failing(ledger: &Ledger) -> BTreeMap<(String, String), Counts> {
+    let mut sums: BTreeMap<_, Counts> = BTreeMap::new();
+    let rows = ledger.rows();
+    for ((node, pod, _), row) in
+        rows.filter(|((.., peer), row)| row.failed > 0 && !matches!(peer, Peer::Dns(_)))
+    {
+        let sum = sums.entry((node.to_owned(), pod.to_owned())).or_default();
+        *sum = sum.plus(Counts {
+            answered: row.served,
+            ..Counts::failed(row.failed)
+        });
+    }
+    sums
+}
+
 fn calls(((node, pod, peer), row): (Ends, &Row)) -> Calls {
     let (caller, server) = match peer {
         Peer::Dns(_) => (pod.to_owned(), Some("dns".to_owned())),
@@ -35,55 +51,29 @@ fn calls(((node, pod, peer), row): (Ends, &Row)) -> Calls {
         seen: row.seen,
         served: row.served,
         waiting: row.waiting,
-        excused: row.excused.clone(),
+        corrected: row.corrected.clone(),
+        expected: row.expected,
         failed: row.failed,
         unexplained: row.unexplained,
     }
 }
 
-/// The corrections on which a `fine` rests, unless a finding shows them.
-pub(super) fn excuses(ledger: &Ledger, findings: &[Finding]) -> Option<String> {
+/// The corrections and declarations on which a `fine` rests, unless a finding shows them.
+pub(super) fn corrections(ledger: &Ledger, findings: &[Finding]) -> Option<String> {
+    const EXPECTED: &str = "declared as expected";
     let mut sums: BTreeMap<&str, u64> = BTreeMap::new();
-    let rows = ledger.rows().map(|(_, row)| row);
-    for row in rows.filter(|row| are_many(row.unserved(), row.seen)) {
-        for (name, count) in row.excused.iter().chain(&row.undecided) {
+    for (_, row) in ledger.rows() {
+        for (name, count) in row.corrected.iter().chain([(&EXPECTED, &row.expected)]) {
             let sum = sums.entry(name).or_default();
             *sum = sum.saturating_add(*count);
         }
     }
-    sums.retain(|name, _| {
-        *name != Excuse::TooFew.name() && findings.iter().all(|finding| finding.cause != *name)
+    sums.retain(|name, sum| {
+        let shows = |of: &Finding| of.cause == *name || *name == EXPECTED && of.expected.is_some();
+        *sum > 0 && !findings.iter().any(shows)
     });
     let parts = sums
         .iter()
         .map(|(name, sum)| format!("{} ({name})", count(*sum)));
-    (!sums.is_empty()).then(|| format!("failed calls that are excused: {}", list(parts)))
-}
-
-/// A line for each pod with failures that are in no finding.
-pub(super) fn unexplained(ledger: &Ledger) -> Vec<String> {
-    let rows: Vec<_> = ledger
-        .rows()
-        .filter(|(_, row)| row.unexplained > 0)
-        .collect();
-    let of_pods = rows.chunk_by(|((_, a, _), _), ((_, b, _), _)| a == b);
-    let mut lines: Vec<_> = of_pods
-        .map(|rows| {
-            let rows: Vec<Calls> = rows.iter().copied().map(calls).collect();
-            let names = |name: fn(&Calls) -> &str| {
-                list(rows.iter().map(name).collect::<BTreeSet<_>>().into_iter())
-            };
-            let failed = sum(rows.iter().map(|row| row.unexplained));
-            let line = format!(
-                "{} of {} calls from {} to {} failed, and tracer knows no cause",
-                count(failed),
-                count(sum(rows.iter().map(|row| row.seen))),
-                names(|row| &row.caller),
-                names(|row| row.server.as_deref().unwrap_or("unknown servers")),
-            );
-            (Reverse(failed), line)
-        })
-        .collect();
-    lines.sort();
-    lines.into_iter().take(ROWS).map(|(_, line)| line).collect()
+    (!sums.is_empty()).then(|| format!("failures that do not count: {}", list(parts)))
 }

@@ -85,6 +85,10 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
     finding.weight = chain.weight();
     let parts = || chain.incidents().flat_map(|of| &of.parts);
     finding.is_over = parts().all(|of| of.is_over);
+    let rank = |part: &&Part<'a>| Reverse((part.fault.standing, part.fault.past().is_some()));
+    if let Some(part) = parts().min_by_key(rank) {
+        super::add_standing(&mut finding, part.node.evidence, &part.fault);
+    }
     // The counters of an effect may remember longer than the events of its cause.
     let earliest = chain
         .effects
@@ -177,7 +181,7 @@ pub fn finding<'a>(chain: &Chain<'a>, context: &Context<'a>) -> Finding {
 /// Without its effects and its sentence.
 pub(super) fn of_incident<'a>(incident: &Incident<'a>, context: &Context<'a>) -> Finding {
     let (lead, counted) = (incident.lead(), incident.counted());
-    let is_normal = lead.fault.cause().blame <= Blame::Undecided;
+    let is_normal = lead.fault.cause().blame <= Blame::Nobody;
     let own: Vec<&Symptom> = lead.fault.symptoms().collect();
     let case = Case {
         pod: lead.pod,

@@ -64,7 +64,7 @@ pub fn sentences(verdict: &Verdict) -> Vec<String> {
     let first = verdict.complaint.iter().map(|matched| {
         let matches = matched.all().take(MATCHES).flat_map(|of| {
             let lines = details(verdict, of, FACTS).into_iter();
-            let lines = lines.filter(|(label, _)| ["common", "cause", "excuse"].contains(label));
+            let lines = lines.filter(|(label, _)| ["common", "cause", "note"].contains(label));
             [of.text.clone()]
                 .into_iter()
                 .chain(lines.map(|(_, text)| text))
@@ -264,26 +264,22 @@ fn details(verdict: &Verdict, found: &Match, facts: usize) -> Vec<(&'static str,
                 .iter()
                 .map(|line| ("tracked", format!("conntrack {line}"))),
         );
-        let is_unknown = known.is_empty() && found.causes_of_pod.is_empty();
-        all.extend(is_unknown.then(|| ("cause", "tracer knows no cause".to_owned())));
+        all.extend(
+            known
+                .is_empty()
+                .then(|| ("cause", "tracer knows no cause".to_owned())),
+        );
     }
     all.extend(
         known
             .iter()
             .map(|of| ("cause", format!("{} [{}]", of.headline, of.cause))),
     );
-    for (headline, id) in found.causes_of_pod.iter().zip(&found.causes) {
-        let pod = found.callers.first().map_or("their pod", String::as_str);
-        all.push((
-            "cause",
-            format!("{headline} [{id}]. For the fix, ask about {pod}"),
-        ));
-    }
     all.extend(
         found
             .harmless
             .iter()
-            .map(|reason| ("excuse", format!("they may be harmless: {reason}"))),
+            .map(|reason| ("note", format!("they may be harmless: {reason}"))),
     );
     if !found.is_direct
         && found.has_failed

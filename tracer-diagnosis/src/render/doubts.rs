@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use tracer_common::ending::Ending;
 use tracer_model::flow::Traffic;
 
-use super::traffic;
+use super::{past, traffic};
 use crate::evidence::traffic::Connections;
-use crate::judge::health::{Doubts, doubtful_calls, guesses};
+use crate::judge::health::{Doubts, doubtful_calls};
 use crate::judge::ledger::{Entry, Peer};
 use crate::symptoms::{What, count::sum};
 use crate::words::{count, counted, list, span};
@@ -28,8 +28,8 @@ pub(super) fn lines(doubts: &Doubts, connections: &Connections) -> Vec<String> {
     let mut lines: Vec<String> = rows.chain(more).chain(datagrams(doubts)).collect();
     // The other lines may have the same packets.
     if lines.is_empty() && doubts.lost > 0 {
-        let lost = counted(doubts.lost, "SYN or datagram was", "SYNs or datagrams were");
-        lines.push(format!("{lost} dropped, as the findings show"));
+        let lost = counted(doubts.lost, "call or packet", "calls or packets");
+        lines.push(format!("{lost} did not succeed"));
     }
     lines
 }
@@ -52,14 +52,12 @@ fn row(entry: &Entry, connections: &Connections) -> String {
     let mut parts = vec![format!("{} of {all} {ends} did not succeed", count(calls))];
     let endings = endings(entry);
     parts.extend((!endings.is_empty()).then(|| format!(": {}", list(endings.iter()))));
-    let excuses: BTreeSet<&str> = guesses(entry).map(|(name, _)| name).collect();
-    parts.extend(
-        (!excuses.is_empty()).then(|| format!(" (may be harmless: {})", list(excuses.iter()))),
-    );
+    let now = entry.node.evidence.counters.now;
+    parts.extend((entry.sources.past()).map(|known| format!("; {}", past::failures(known, now))));
     parts.concat()
 }
 
-fn server(at: SocketAddr, connections: &Connections) -> String {
+pub(super) fn server(at: SocketAddr, connections: &Connections) -> String {
     let service = connections.service(at).filter(|of| of.address == Some(at));
     let name = (service.map(|of| format!("Service {}", of.service)))
         .or_else(|| connections.pod_at(at.ip()).map(str::to_owned));

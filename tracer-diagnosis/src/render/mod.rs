@@ -15,6 +15,7 @@ pub(crate) mod lookup;
 pub mod nodes;
 mod only;
 mod other_calls;
+pub(crate) mod past;
 pub mod text;
 
 mod proof;
@@ -45,7 +46,10 @@ use crate::causes::explanation::{Blame, Case, Certainty, Description, Explanatio
 use crate::causes::path;
 use crate::evidence::hop::Hop;
 use crate::evidence::{Evidence, counters::Counters};
-use crate::link::fault::Fault;
+use crate::link::{
+    fault::{Fault, Weight},
+    standing::Standing,
+};
 use crate::locate::client::Client;
 use crate::symptoms::{Symptom, What};
 use crate::thresholds::{AGENT_NOTICES, CLIENTS_STOPPED, OVER_AFTER};
@@ -101,7 +105,7 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
     let times = fault.first().zip(fault.last());
     let is_burst = times.is_some_and(|(first, last)| seconds_between(first, last) < OVER_AFTER);
     let case = &Case {
-        is_repaired: is_over && !is_burst && explanation.blame > Blame::Undecided,
+        is_repaired: is_over && !is_burst && explanation.blame > Blame::Nobody,
         ..*case
     };
     let mut description = describe(explanation, case);
@@ -114,7 +118,7 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
     }
     let path = path::follow(evidence, main, explanation);
     let is_open =
-        explanation.blame > Blame::Undecided && (main.what != What::State || main.loss().is_some());
+        explanation.blame > Blame::Nobody && (main.what != What::State || main.loss().is_some());
     let rival = |of: &Explanation| Rival {
         cause: of.id.name,
         headline: capital(&(of.describe)(case).headline),
@@ -122,7 +126,7 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
     let tallies = Tally::since(evidence, &fault.seen, fault.first());
     let hit = hits(evidence, &tallies);
     let window = evidence.counters.snapshot.window_seconds;
-    let trace = trace::report(case, explanation).filter(|_| explanation.blame > Blame::Undecided);
+    let trace = trace::report(case, explanation).filter(|_| explanation.blame > Blame::Nobody);
     let traced = trace
         .iter()
         .filter(|of| of.lost > 0)
@@ -151,10 +155,14 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
     rules.sort_unstable();
     rules.dedup();
     rules.insert(0, rule);
-    Finding {
+    let mut finding = Finding {
         rule,
         rules,
         weight: fault.weight,
+        fails_because: None,
+        expected: None,
+        past: None,
+        before: None,
         cause: explanation.id.name,
         certainty: explanation.certainty,
         hop: explanation.hop,
@@ -199,7 +207,8 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         last: fault.last(),
         next: description.commands[0].line.to_string(),
         subject: subject(fault),
-        harmless: (explanation.blame == Blame::Harmless).then_some(fault.failed),
+        harmless: (fault.weight == Weight::Harmless && explanation.blame != Blame::Past)
+            .then_some(fault.failed),
         destination: main.called.filter(|_| {
             symptoms
                 .iter()
@@ -214,7 +223,33 @@ fn of_case(case: &Case, fault: &Fault) -> Finding {
         figures,
         when,
         statement,
-    }
+    };
+    add_standing(&mut finding, evidence, fault);
+    finding
+}
+
+/// Says why the calls give their state. `fault`: the one of the finding that decides it.
+fn add_standing(finding: &mut Finding, evidence: &Evidence, fault: &Fault) {
+    let is_noted = finding.weight == Weight::Noted;
+    let main = fault.main();
+    let has_calls = main.is_own_call() || main.is_server_end && main.what != What::State;
+    let allowed = |stage| Some(format!("a pod {stage}, so this is only a warning for now"));
+    (finding.fails_because, finding.expected) = match (fault.standing, finding.weight) {
+        (Standing::Fails(fact), Weight::Elsewhere) => (Some(fact), None),
+        (Standing::Expected(place), Weight::Harmless) => (None, Some(place.to_owned())),
+        _ => (None, None),
+    };
+    finding.past = fault.past().copied();
+    finding.before = match (fault.standing, fault.past()) {
+        (Standing::PodStarts, _) if is_noted => allowed("at one end is new"),
+        (Standing::PodEnds, _) if is_noted => allowed("at one end has just been deleted"),
+        (_, Some(known)) if is_noted || known.fails_more.is_some() => {
+            Some(past::failures(known, evidence.counters.now))
+        }
+        // A missing past is worth a line only if the state may depend on it.
+        (_, None) if is_noted && has_calls => Some(past::UNKNOWN.to_owned()),
+        _ => None,
+    };
 }
 
 /// All of a finding in one statement. `window`: the seconds that its counts cover.
@@ -236,6 +271,7 @@ fn sentence(of: &Finding, window: f64) -> String {
             .take(1)
             .map(|of| format!("The lookup of {}", of.text)),
     );
+    parts.extend(of.before.iter().map(|line| capital(line)));
     parts.extend(of.state.iter().map(|state| capital(&state.text)));
     parts.extend(callers(of).map(|callers| format!("The caller is {callers}")));
     parts.extend(place(of).map(|place| format!("The calls fail {place}")));

@@ -55,7 +55,7 @@ pub(super) fn lines<'a>(incident: &Incident<'a>, cluster: &Cluster<'a>) -> Vec<S
 
 /// The resources whose shortage may explain these failures.
 fn resources(Seen { symptom, cause, .. }: &Seen) -> &'static [Resource] {
-    if cause.blame <= Blame::Undecided {
+    if cause.blame <= Blame::Nobody {
         return &[];
     }
     // The kernel completes handshakes and acknowledges data without the server's process.

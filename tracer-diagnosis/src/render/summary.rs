@@ -25,7 +25,7 @@ enum Status {
 
 impl Status {
     fn of(finding: &Finding) -> Self {
-        if finding.weight <= Weight::Few {
+        if finding.weight <= Weight::Noted {
             Self::NeedsNoAction
         } else if finding.is_over {
             Self::Over
@@ -36,7 +36,11 @@ impl Status {
 }
 
 fn are_many(findings: &[Finding]) -> bool {
-    findings.iter().filter(|of| of.weight > Weight::Few).count() >= MANY
+    findings
+        .iter()
+        .filter(|of| of.weight > Weight::Noted)
+        .count()
+        >= MANY
 }
 
 /// Empty for a verdict with few findings. Findings with the same headline share a line.
@@ -54,7 +58,7 @@ pub(super) fn text(verdict: &Verdict, severity: fn(&Finding) -> &'static str) ->
     let parts = [
         (count(Status::Running), "running"),
         (count(Status::Over), "over"),
-        (count(Status::NeedsNoAction), "without need for action"),
+        (count(Status::NeedsNoAction), "without a sign of an outage"),
         (verdict.findings_omitted, "not shown"),
     ];
     let parts = parts.iter().filter(|(count, _)| *count > 0);

@@ -19,6 +19,8 @@ use crate::words::{counted, list};
 const IN_FULL: usize = 5;
 /// So many get at least their headline, who is hit, and a command.
 const SHOWN: usize = 20;
+/// So many of those may be findings that show no outage.
+const NOTED: usize = 5;
 
 /// A longer block leaves out its details, unless the text is wide.
 const BLOCK_LINES: usize = 12;
@@ -119,12 +121,10 @@ fn first_line(verdict: &Verdict) -> (String, String) {
     let serious = || {
         findings
             .iter()
-            .filter(|finding| finding.weight > Weight::Few)
+            .filter(|finding| finding.weight > Weight::Noted)
     };
     let running = || serious().filter(|finding| !finding.is_over);
-    let over = if verdict.calls.iter().any(|row| row.unexplained > 0) {
-        None
-    } else if running().next().is_none() {
+    let over = if running().next().is_none() {
         serious().next().map(|_| "over")
     } else {
         let worst = if verdict.health == Health::Sick {
@@ -195,19 +195,40 @@ fn write(verdict: &Verdict, length: Length) -> String {
         writeln!(out, "  check   {log}").expect("a String takes every text");
     }
     out += &summary::text(verdict, severity);
-    for (place, finding) in verdict.findings.iter().take(SHOWN).enumerate() {
-        let in_full = place < IN_FULL && finding.weight > Weight::Few;
+    let mut minor = 0;
+    let is_shown = |finding: &&Finding| {
+        minor += usize::from(finding.weight == Weight::Noted);
+        finding.weight != Weight::Noted || minor <= NOTED || length == Length::Wide
+    };
+    let shown: Vec<&Finding> = verdict
+        .findings
+        .iter()
+        .filter(is_shown)
+        .take(SHOWN)
+        .collect();
+    // A user who asks about few pods, or with an error, wants to know all about their failures.
+    let is_close =
+        verdict.has_no_fault() && (verdict.proof.is_some() || verdict.complaint.is_some());
+    for (place, finding) in shown.iter().enumerate() {
+        let in_full = place < IN_FULL && finding.weight > Weight::Noted
+            || place == 0
+                && (is_close
+                    || finding.certainty == Certainty::Observed
+                        && !finding.is_over
+                        && !verdict.doubts.is_empty());
         let with = |limits| block(verdict, finding, in_full, limits);
         let within = |limits, most| Some(with(limits)).filter(|block| lines(block) <= most);
         out += &match length {
             Length::Wide => with(&Limits::NONE),
+            _ if finding.weight == Weight::Noted && !in_full => one_line(finding, wrap),
+            Length::Brief if in_full => with(&Limits::SHORTEST),
             Length::Brief => one_line(finding, wrap),
             Length::Usual => within(&Limits::NONE, BLOCK_LINES)
                 .or_else(|| within(&Limits::SHORT, LONG_BLOCK))
                 .unwrap_or_else(|| with(&Limits::SHORTEST)),
         };
     }
-    let more = verdict.findings.len().saturating_sub(SHOWN) + verdict.findings_omitted;
+    let more = verdict.findings.len() - shown.len() + verdict.findings_omitted;
     if more > 0 {
         let json = if verdict.findings_omitted == 0 {
             ", or use --output json"
@@ -243,8 +264,11 @@ fn write(verdict: &Verdict, length: Length) -> String {
 /// The last lines: the command that explains the worst finding's cause, and the one for the calls unless all causes are known.
 pub fn manual(verdict: &Verdict) -> String {
     let has_no_fault = verdict.has_no_fault();
-    let worst = (verdict.findings.first())
-        .filter(|of| !has_no_fault && (verdict.complaint.is_none() || of.weight > Weight::Few));
+    let worst = (verdict.findings.first()).filter(|of| {
+        (!has_no_fault
+            || of.weight == Weight::Noted && of.cause != UNKNOWN.name && !verdict.doubts.is_empty())
+            && (verdict.complaint.is_none() || of.weight > Weight::Noted)
+    });
     let kubectl = if verdict.nodes.is_some() {
         "kubectl "
     } else {
@@ -351,7 +375,7 @@ fn severity(finding: &Finding) -> &'static str {
     match finding.weight {
         Weight::Node => "critical",
         Weight::Elsewhere | Weight::Warning => "warning",
-        Weight::Few | Weight::Harmless => "info",
+        Weight::Noted | Weight::Harmless => "info",
     }
 }
 
@@ -361,11 +385,14 @@ fn one_line(finding: &Finding, wrap: fn(&mut String, &str, &str, &str)) -> Strin
         .harmless
         .map(|failed| format!(", {}", counted(failed, "time", "times")));
     let line = format!(
-        "{}[{}]: {}{}",
+        "{}[{}]: {}{}{}",
         severity(finding),
         finding.cause,
         finding.headline,
-        times.unwrap_or_default()
+        times
+            .or(finding.is_over.then(|| " (over)".to_owned()))
+            .unwrap_or_default(),
+        (finding.expected.as_ref()).map_or_default(|place| format!(" (expected by {place})")),
     );
     let mut text = String::new();
     wrap(&mut text, "  ", "    ", &line);
@@ -420,6 +447,7 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
     for (place, hit) in finding.hit.iter().take(limits.hits).enumerate() {
         line(if place == 0 { "hit" } else { "" }, hit);
     }
+    finding.before.iter().for_each(|text| line("before", text));
     if let Some(callers) = crate::render::callers(finding) {
         line("caller", &callers);
     }

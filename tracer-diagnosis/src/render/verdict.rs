@@ -8,7 +8,7 @@ use tracer_model::text::printable;
 
 use super::chain::{Context, finding};
 use super::proof::{self, sentence};
-use super::{blind_spots, calls, doubts, other_calls, states, unread};
+use super::{blind_spots, calls, doubts, other_calls, past, states, unread};
 use crate::causes::command::Command;
 use crate::causes::throttling_note;
 use crate::evidence::cluster::{Cluster, Node};
@@ -24,6 +24,8 @@ use crate::words::{argument, counted, list};
 
 /// Most lines on what agents cannot know.
 const BLIND_SPOTS: usize = 10;
+/// Most lines on calls that have become slower.
+const SLOWDOWNS: usize = 2;
 
 /// `subject`: the question for people, if several nodes could be asked. `limits`: lines about what their answers lack.
 pub fn verdict(
@@ -62,25 +64,21 @@ pub fn verdict(
         .troubled_pods()
         .filter(|_| has_no_fault && proof.is_none());
     let pods = states::of_pods(cluster, pods);
-    let excuses = all_clear
+    let corrections = all_clear
         .as_ref()
-        .and_then(|_| calls::excuses(&judgement.ledger, &findings));
+        .and_then(|_| calls::corrections(&judgement.ledger, &findings));
     let all_clear: Vec<String> = all_clear
         .into_iter()
         .chain(doubts.iter().cloned())
-        .chain(
-            excuses
-                .into_iter()
-                .chain(calls::unexplained(&judgement.ledger))
-                .map(|line| sentence(&line)),
-        )
+        .chain(corrections.map(|line| sentence(&line)))
+        .chain(slowdowns(cluster).map(|line| sentence(&line)))
         .chain(proof.iter().flat_map(Proof::sentences))
         .chain(pods.iter().map(|of| sentence(&of.text)))
         .chain(throttling.map(|note| sentence(&note)))
         .collect();
     let first = findings
         .iter()
-        .all(|finding| finding.weight <= Weight::Few)
+        .all(|finding| finding.weight <= Weight::Noted)
         .then(|| all_clear.join(" "));
     let sentences = first
         .into_iter()
@@ -90,6 +88,7 @@ pub fn verdict(
     blind_spots.extend(limits);
     blind_spots.extend(states::unread(cluster.directory()));
     blind_spots.extend(of_unknown_pods(cluster));
+    blind_spots.extend(bad_declarations(cluster));
     blind_spots.extend(of_agents(cluster, question, has_failures));
     // The line of a harmless finding has no place for its doubt.
     let harmless = findings.iter().filter(|of| of.harmless.is_some());
@@ -136,6 +135,7 @@ pub fn verdict(
         is_complete: gaps.is_none() && judgement.watched.is_complete(),
         watched: judgement.watched,
         calls: calls::rows(&judgement.ledger),
+        failing_rows: calls::failing(&judgement.ledger),
         doubts,
         unwatched: unwatched(cluster, question, judgement.watched),
         sentences: sentences.collect(),
@@ -245,6 +245,36 @@ fn of_agents(cluster: &Cluster, question: &Question, has_failures: bool) -> Vec<
         .map(|(line, nodes)| format!("on {}: {line}", list(nodes.iter())))
         .chain(more)
         .collect()
+}
+
+/// The subject's calls whose answers take longer than before, those with the longest answers first.
+fn slowdowns(cluster: &Cluster) -> impl Iterator<Item = String> {
+    let (connections, scope) = (&cluster.connections, cluster.connections.scope);
+    let flows = connections
+        .all()
+        .filter(|(_, flow)| scope.is_specific() && scope.has_pod(&flow.pod));
+    let slower = flows.filter_map(|(node, flow)| {
+        let known = flow.past.as_deref()?;
+        let words = past::slowdown(known, cluster.clock(Some(node)).now)?;
+        let server = flow
+            .called()
+            .map_or_else(|| flow.pod.clone(), |at| doubts::server(at, connections));
+        Some((server, (known.slower?.after.counts.answer_seconds?, words)))
+    });
+    let mut all = Vec::from_iter(slower.collect::<BTreeMap<_, _>>());
+    all.sort_by(|(_, (one, _)), (_, (other, _))| other.total_cmp(one));
+    (all.into_iter().take(SLOWDOWNS)).map(|(server, (_, words))| format!("at {server}, {words}"))
+}
+
+fn bad_declarations(cluster: &Cluster) -> impl Iterator<Item = String> {
+    let scope = cluster.connections.scope;
+    let errors = cluster.nodes.iter().flat_map(|node| {
+        let all = node.evidence.facts().expected.errors();
+        all.filter(|(pod, _)| scope.has_node(node.name) || scope.has_pod(pod))
+    });
+    let errors: BTreeSet<String> = errors.map(|(_, error)| error).collect();
+    (errors.into_iter().take(BLIND_SPOTS))
+        .map(|error| format!("which failures are expected: {error}"))
 }
 
 fn of_unknown_pods(cluster: &Cluster) -> Option<String> {

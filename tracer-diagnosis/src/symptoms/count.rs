@@ -7,9 +7,7 @@ use tracer_model::{
 };
 
 use super::symptom::{Symptom, What};
-use crate::evidence::traffic::errors::{self, Problem};
 use crate::evidence::{Evidence, Failure, counters::Counters};
-use crate::thresholds::{SMALL_SHARE, ratio};
 
 /// The calls between two ends in the window.
 #[derive(Clone, Copy, Debug)]
@@ -24,12 +22,6 @@ pub struct Count {
     pub attempts: u64,
 }
 
-/// True if the failures are 1 % of the client's calls to this server.
-pub fn is_large_share(evidence: &Evidence, symptom: &Symptom) -> bool {
-    Count::of_symptom(evidence, symptom)
-        .is_some_and(|count| ratio(symptom.failed, count.seen) >= SMALL_SHARE)
-}
-
 /// True if no call of this client to this server has worked in the window.
 pub fn is_every_try(evidence: &Evidence, symptom: &Symptom) -> bool {
     Count::of_symptom(evidence, symptom).is_some_and(|count| count.attempts <= symptom.failed)
@@ -42,27 +34,14 @@ pub fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {
 
 /// The requests of a flow. A connection without one counts as one call.
 fn calls(traffic: &Traffic) -> u64 {
-    // The other outcomes follow an answer, even if it broke off.
-    let without_answer = [
-        Ending::Unused,
-        Ending::OneWay,
-        Ending::Unaccepted,
-        Ending::Closed,
-        Ending::Reset,
-        Ending::GivenUp,
-    ];
-    let ended = sum(without_answer.map(|ending| traffic.count(ending)));
-    sum([traffic.answers, ended, traffic.waiting]).max(traffic.connections())
+    let counts = traffic.counts();
+    // An error may be counted a moment before its answer.
+    let ended = counts.all().min(sum([traffic.answers, traffic.ended()]));
+    sum([ended, traffic.waiting]).max(traffic.connections())
 }
 
 fn unserved(traffic: &Traffic) -> u64 {
-    let errors = |of_requests: bool| {
-        let all = traffic.errors.iter();
-        errors::total(all.filter(|of| Problem::of(of.error).is_of_requests() == of_requests))
-    };
-    // A failed handshake may be both a failed connection and an error.
-    let connections = traffic.failed().max(errors(false));
-    sum([connections, errors(true), traffic.waiting]).min(calls(traffic))
+    sum([traffic.counts().failed, traffic.waiting]).min(calls(traffic))
 }
 
 /// True for a failure whose flow counts it as an answer, because the connection was still open when the counters were read.
@@ -81,6 +60,7 @@ fn is_uncounted(event: &Failure, counters: &Counters) -> bool {
     let age = counters.age(event.time);
     let watched = counters.age(counters.snapshot.watched_since());
     !surely_covered.contains(&age)
+        || event.is_pod_replaced
         || age + event.waited.unwrap_or_default() > watched
         || event
             .dialogue
@@ -144,7 +124,7 @@ impl Count {
     }
 
     fn of_flows(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
-        let flows = evidence.counters.snapshot.flows.as_ref()?;
+        evidence.counters.snapshot.flows.as_ref()?;
         let called = symptom
             .called
             .filter(|_| symptom.lookup_cause().is_none())?;
@@ -160,7 +140,7 @@ impl Count {
                         .any(|of| of.destination.is_some_and(|at| at.ip() == flow.address))
             }
         };
-        let own = flows.iter().filter(|of| Some(&*of.pod) == symptom.pod);
+        let own = evidence.rows.flows(symptom.pod?);
         let own: Vec<&Flow> = own.filter(is_between_ends).collect();
         Some(Self::of(evidence, &own, &[symptom], (0, 0))).filter(|count| count.attempts > 0)
     }

@@ -9,10 +9,7 @@ use tracer_common::ending::Ending;
 use crate::evidence::idle::{Idle, idle_at_close, met_nothing};
 use crate::evidence::refusals::was_ending;
 use crate::evidence::{Events, Evidence, Failure};
-use crate::thresholds::{
-    CLOSED_TOGETHER, FAILED_WITHOUT_WAITING, FEW, FIRST_ANSWER, PATTERN, RESTART_GRACE,
-    SERVER_CLOSES_ALL, UNDER_WAY,
-};
+use crate::thresholds::{FEW, PATTERN, RESTART_GRACE};
 
 /// The clients' events, one for each connection.
 #[derive(Default)]
@@ -21,7 +18,7 @@ pub(super) struct Ended<'a> {
     pub events: Events<'a>,
     /// Servers that go on ending connections with a request, for longer than a restart takes.
     pub lasting: HashSet<Option<SocketAddr>>,
-    /// Servers that end so few that only a question shows them.
+    /// Servers that end only a few.
     pub rare: HashSet<Option<SocketAddr>>,
 }
 
@@ -83,23 +80,10 @@ impl<'a> Ended<'a> {
         if !explained.is_empty() {
             return explained;
         }
-        let is_pool = is_pool(evidence, called);
-        let few = events.only(|of| {
-            !(is_pool && of.may_be_idle_close())
-                && of.dialogue.ending.is_some_and(Ending::is_ended_by_server)
-                && of.lacks_answer()
-                && !was_ending(&evidence.counters, of)
-        });
-        // A server that shuts down ends its connections together, after it has answered others.
-        let overlap = few.last().and_then(|of| of.waited).unwrap_or_default();
-        if few.duration() < overlap.clamp(FAILED_WITHOUT_WAITING, CLOSED_TOGETHER)
-            && has_answered(evidence, called)
-            || were_closed_together(evidence, &few)
-        {
-            return Events::default();
-        }
         self.rare.insert(called);
-        few
+        events.only(|of| {
+            of.lacks_answer() && of.dialogue.ending.is_some_and(Ending::is_ended_by_server)
+        })
     }
 }
 
@@ -124,32 +108,4 @@ fn servers_that_reset_in_use<'a>(
             && all.only(Failure::is_reset_in_use).duration() >= RESTART_GRACE
     });
     servers.into_keys().collect()
-}
-
-/// True if connections to this server carry more answers than one call with its handshakes has.
-fn is_pool(evidence: &Evidence, called: Option<SocketAddr>) -> bool {
-    let flows = evidence.counters.snapshot.flows.iter().flatten();
-    let mut own = flows.filter(|of| of.called() == called);
-    own.any(|of| of.traffic.answers / u64::from(FIRST_ANSWER) > of.traffic.connections())
-}
-
-fn has_answered(evidence: &Evidence, called: Option<SocketAddr>) -> bool {
-    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
-    flows.any(|of| of.called() == called && of.traffic.count(Ending::Answered) > 0)
-}
-
-/// True for a pool that a restart has closed. Its client notices that at the next requests, and usually repeats them.
-fn were_closed_together(evidence: &Evidence, events: &Events) -> bool {
-    let age = |of: &&Failure| {
-        let before = of
-            .circumstances
-            .closed_seconds
-            .filter(|ago| *ago >= UNDER_WAY)?;
-        Some(evidence.counters.age(of.time) + before)
-    };
-    let ages: Option<Vec<f64>> = events.iter().map(age).collect();
-    ages.is_some_and(|ages| {
-        ages.iter()
-            .all(|age| (age - ages[0]).abs() < SERVER_CLOSES_ALL)
-    })
 }

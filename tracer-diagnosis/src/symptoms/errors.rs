@@ -164,11 +164,16 @@ impl<'a, 'p> Finder<'a, 'p> {
     fn is_asked(&self, errors: &Errors) -> Option<bool> {
         let (connections, flow) = (&self.cluster.connections, errors.flow);
         let scope = connections.scope;
-        let is_subject = |pod: &str| scope.has_pod(pod) && connections.is_watched(pod);
+        let is_subject = |pod: &str| {
+            let node = (connections.node_of(pod)).or((pod == flow.pod).then_some(self.node.name));
+            scope.has_pod(pod) && connections.is_watched(pod)
+                || node
+                    .is_some_and(|node| scope.has_node(node) && self.cluster.node(node).is_some())
+        };
         // What the pods of a Service call themselves is not asked for.
         let is_caller = scope.service().is_none() && errors.client.is_some_and(is_subject);
         if flow.side == Side::Server {
-            let is_served = scope.has_port(&flow.pod, flow.port);
+            let is_served = scope.has_port(&flow.pod, flow.port) || scope.has_node(self.node.name);
             return (is_subject(&flow.pod) && is_served && !is_caller).then_some(true);
         }
         if is_caller {
@@ -191,6 +196,9 @@ impl<'a, 'p> Finder<'a, 'p> {
         let of_client = enough::of_client(errors, seconds);
         if self.is_of_unready_server(errors, symptom) || self.is_of_ending_server(errors, symptom) {
             return false;
+        }
+        if flow.fails_more() && !self.ports.is_probe(flow) {
+            return true;
         }
         let Some(port) = self
             .ports
@@ -287,11 +295,11 @@ impl<'a, 'p> Finder<'a, 'p> {
                 last,
                 is_over: false,
             }),
-            // The history does not follow errors, so their start is lost with their events.
             is_start_unknown: events
                 .first()
                 .is_none_or(|of| counters.age(of.time) > counters.snapshot.window_seconds),
             events,
+            past: flow.past.as_deref(),
             errors: Some(Rc::new(errors)),
             ..Symptom::new(
                 What::Established(Outcome::Error),

@@ -7,6 +7,7 @@ use tracer_common::{ending::Ending, tcp::Outcome};
 use tracer_model::{
     event::{DropReason, Peer},
     flow::Side,
+    past::Transport,
     rule::Rule,
 };
 
@@ -63,20 +64,20 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         // One request may just be slow.
         let is_one_request =
             |of: &Failure| of.dialogue.reused_seconds.is_some() && !of.dialogue.halfway;
-        symptom.is_below_threshold = symptom.mostly(Failure::may_poll)
+        symptom.is_weak = symptom.mostly(Failure::may_poll)
             || symptom.what == What::Established(Outcome::Stalled)
                 && symptom.failed == 1
                 && symptom.mostly(is_one_request);
         if symptom.rule == Rule::ConnectionsReset {
             symptom.are_lasting_resets = ended.lasting.contains(&symptom.called);
-            symptom.is_below_threshold =
+            symptom.is_weak =
                 ended.rare.contains(&symptom.called) || symptom.mostly(Failure::may_be_message);
             // Only a firewall answers a dropped packet with a reset, in the server's name.
             symptom
                 .dropped
                 .take_if(|of| of.reason != DropReason::NetfilterDrop);
         }
-        symptom.is_below_threshold |= is_unsure(symptom);
+        symptom.is_weak |= is_unsure(symptom);
     }
     symptoms.retain(|symptom| !has_client_left(symptom));
     symptoms.retain(|symptom| !is_unsure(symptom) || symptom.has_same_waits());
@@ -119,7 +120,7 @@ fn stalled<'a>(evidence: &Evidence<'a>) -> Events<'a> {
     let rank = |event: &Failure| (event.is_of_server(), event.result != Some(Outcome::Silent));
     let stalled = evidence
         .events
-        .only(|of| of.is_stalled() && !of.is_lost_fin() && !is_poll(evidence, of));
+        .only(|of| of.is_stalled() && !of.is_lost_fin() && !only_waits(evidence, of));
     let mut best: HashMap<Connection, &Failure> = HashMap::new();
     for &event in &stalled {
         let known = best.entry(event.connection()).or_insert(event);
@@ -130,9 +131,9 @@ fn stalled<'a>(evidence: &Evidence<'a>) -> Events<'a> {
     stalled.only(|of| std::ptr::eq(of, best[&of.connection()]))
 }
 
-/// A pod shows on its own node if it does not read, or if its answer is lost. Without that, a wait for it is taken for a long
-/// poll. The server behind any other address is found only by following the route of a symptom.
-fn is_poll(evidence: &Evidence, event: &Failure) -> bool {
+/// A pod shows on its own node if it does not read, or if its answer is lost. Without that, a call to it only waits, unless
+/// its row has never waited so long. The server behind any other address is found only by following the route of a symptom.
+fn only_waits(evidence: &Evidence, event: &Failure) -> bool {
     // The API server may not have named the pod yet.
     let is_known = |peer: &Peer| peer.pod.is_some() || peer.range_node.is_some();
     // A translated call may be masqueraded too. The node of a server that never took it then cannot name the client.
@@ -141,5 +142,10 @@ fn is_poll(evidence: &Evidence, event: &Failure) -> bool {
         || event.circumstances.via_proxy
         || event.peer.as_deref().is_some_and(is_known) && !may_be_hidden
         || event.destination.is_some_and(|to| to.ip().is_loopback());
-    event.may_poll() && is_inside && !evidence.is_answer_resent(Some(event))
+    let past =
+        (event.destination).and_then(|to| evidence.rows.past((&event.pod, Transport::Tcp, to)));
+    event.may_poll()
+        && is_inside
+        && !past.is_some_and(|past| past.hangs)
+        && !evidence.is_answer_resent(Some(event))
 }

@@ -18,7 +18,7 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Sym
     if events.is_empty() {
         return Vec::new();
     }
-    let is_below_threshold = events.total() < FEW;
+    let is_weak = events.total() < FEW;
     let mut taken: HashSet<_> = known
         .iter()
         .flat_map(|of| &of.events)
@@ -31,7 +31,7 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Sym
     }
     let of_pod = |(pod, events): (&'a str, Events<'a>)| {
         let blank = Symptom {
-            is_below_threshold,
+            is_weak,
             ..Symptom::new(
                 What::Established(Outcome::Reset),
                 Rule::ConnectionsReset,

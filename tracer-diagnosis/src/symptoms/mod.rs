@@ -7,7 +7,6 @@ mod counted;
 mod ended;
 pub mod errors;
 mod established;
-pub mod excuse;
 mod flows;
 mod group;
 mod invalid;
@@ -43,7 +42,7 @@ fn collect<'a>(evidence: &'a Evidence, requests: Requests) -> Vec<Symptom<'a>> {
     symptoms.extend(established::symptoms(evidence));
     symptoms.extend(remote::unread(evidence));
     symptoms.extend(invalid::symptoms(evidence, &symptoms));
-    symptoms.extend(without_events::of_clients(evidence));
+    symptoms.extend(without_events::of_clients(evidence, &symptoms));
     symptoms.extend(without_events::of_servers(evidence, &symptoms));
     symptoms.extend(without_events::of_dns_servers(evidence));
     let packets = packets::symptoms(evidence, &symptoms, requests);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use foldhash::HashSet;
+use tracer_model::owner::OwnerRef;
 use tracer_model::{
     event::{CiliumDrop, DropReason, Kind, ServiceState},
     rule::Rule,
@@ -14,6 +15,7 @@ use super::remote::{are_refusals_a_fault, stays_closed};
 use super::symptom::{Symptom, What};
 use crate::evidence::drop_reasons::{WithoutClient, meaning, rank};
 use crate::evidence::{Events, Evidence, Failure, drops::Dropped};
+use crate::thresholds::AGENT_NOTICES;
 
 /// Which dropped requests are symptoms.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -83,7 +85,7 @@ pub(super) fn symptoms<'a>(
             server: Some(flow.server),
             server_pod: receiver.or_else(|| evidence.owner(flow.server.ip())),
             failed: events.total(),
-            is_below_threshold: is_refused(evidence, last) && !is_fault(last),
+            is_weak: is_refused(evidence, last) && !is_fault(last),
             dropped: Some(Dropped {
                 reason: last.drop_reason.clone()?,
                 packets: Events::NONE,
@@ -98,9 +100,25 @@ pub(super) fn symptoms<'a>(
         if last.opens && is_dns_over_tcp(evidence, &symptom) {
             symptom.rule = Rule::DnsOverTcpBlocked;
         }
-        Some(symptom)
+        symptom.is_stopped_call = stops_calls(evidence, &symptom, last);
+        Some(symptom).filter(|of| !of.is_weak || of.is_stopped_call || requests == Requests::All)
     };
     flows.into_iter().filter_map(symptom).collect()
+}
+
+fn stops_calls(evidence: &Evidence, symptom: &Symptom, last: &Failure) -> bool {
+    // The event of a local client's connect follows that of its packet, and may show a probe or a fallback.
+    let is_early = symptom.owner().is_some_and(OwnerRef::is_known)
+        && (symptom.first()).is_some_and(|first| evidence.counters.age(first) < AGENT_NOTICES);
+    let is_datagram = last.is_udp
+        && evidence.is_endpoint(last.destination)
+        && (symptom.is_dropped(&DropReason::NoSocket)
+            || symptom.is_dropped(&DropReason::NetfilterDrop));
+    let mut ends = symptom.pod.into_iter().chain(symptom.server_pod);
+    (symptom.are_requests_stopped() || is_datagram)
+        && (ends.any(|end| OwnerRef::of(end).is_known()) || last.peer.is_some())
+        && !evidence.callers.is_scan(last)
+        && !is_early
 }
 
 /// True for a SYN of another node's client that found no socket in a pod.
@@ -151,7 +169,7 @@ struct Explained<'a> {
 impl<'a> Explained<'a> {
     fn by(calls: &[Symptom<'a>]) -> Self {
         let mut explained = Self::default();
-        for symptom in calls.iter().filter(|of| !of.is_below_threshold) {
+        for symptom in calls.iter().filter(|of| !of.is_weak) {
             let ends = symptom.events.iter().filter_map(|f| f.connection().0);
             // A call that is refused at the socket has no source.
             explained.clients.extend(ends.filter(|end| end.port() != 0));

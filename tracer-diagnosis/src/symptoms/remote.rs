@@ -141,7 +141,7 @@ pub(super) fn unread<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         server,
         server_pod: Some(pod),
         failed: events.total(),
-        is_below_threshold: events.total() < FEW && !is_open(&events),
+        is_weak: events.total() < FEW && !is_open(&events),
         events,
         ..Symptom::new(
             What::Established(Outcome::Unread),

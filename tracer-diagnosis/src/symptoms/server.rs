@@ -91,6 +91,13 @@ impl<'a> Symptom<'a> {
             .filter(|_| !self.is_server_end)
     }
 
+    /// `NS/NAME` of the server, if it is a pod of this node. The kubelet's first probe may come before the pod's address is known.
+    pub fn local_server(&self, evidence: &Evidence<'a>) -> Option<&'a str> {
+        let refusing = || evidence.unheard(self.events.last()?)?.dropped_in.as_deref();
+        let is_here = self.peer_node() == Some(&evidence.counters.snapshot.node);
+        (self.server_pod.or_else(refusing)).or_else(|| self.peer_pod().filter(|_| is_here))
+    }
+
     /// `NS/NAME` of the pod that gets the calls, and its port. `None` if one of them is not known.
     pub fn served_at(&self) -> Option<(&'a str, u16)> {
         if self.is_server_end {

@@ -12,6 +12,7 @@ use tracer_model::time::Time;
 use tracer_model::{
     event::{DropReason, FailureKind},
     facts::{BadPath, MissingName},
+    past::Past,
     rule::Rule,
     snapshot::{DeadEndpoint, Episode},
 };
@@ -77,8 +78,12 @@ pub struct Symptom<'a> {
     pub own_port: Option<u16>,
     /// True for resets after the client's last data that go on for longer than a restart takes.
     pub are_lasting_resets: bool,
-    /// True if so little fails that only a question with a [high sensitivity](crate::causes::sensitivity) sees it.
-    pub is_below_threshold: bool,
+    /// True if it has so little evidence that it must not explain other symptoms.
+    pub is_weak: bool,
+    /// True for dropped packets that show a failed call of a pod, or to a pod.
+    pub is_stopped_call: bool,
+    /// What its calls did before.
+    pub past: Option<&'a Past>,
     /// When one of its connects or silent connections was last known to be still waiting.
     pub still_waiting: Option<SystemTime>,
     /// The events, oldest first. Some or all may be missing.
@@ -137,7 +142,9 @@ impl<'a> Symptom<'a> {
             is_server_end: false,
             own_port: None,
             are_lasting_resets: false,
-            is_below_threshold: false,
+            is_weak: false,
+            is_stopped_call: false,
+            past: None,
             still_waiting: None,
             events: Events::default(),
             failed: 0,

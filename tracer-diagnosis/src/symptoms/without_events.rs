@@ -11,23 +11,31 @@ use tracer_model::{
     rule::Rule,
 };
 
-use super::excuse::Excuse;
+use super::count::sum;
 use super::symptom::{Period, Symptom, What};
 use crate::evidence::failure::DNS_PORT;
 use crate::evidence::{Evidence, Failure};
 use crate::thresholds::{CLIENTS_STOPPED, FEW, are_many, is_most};
 
-/// Clients with many failed connections, when all of their events were lost.
-pub(super) fn of_clients<'a>(evidence: &'a Evidence) -> impl Iterator<Item = Symptom<'a>> {
+/// Clients whose failed connections have no symptom, although they are many and all their events were lost, or more fail than before.
+pub(super) fn of_clients<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Symptom<'a>> {
     let mut reported = None;
+    let known = known
+        .iter()
+        .filter(|of| matches!(of.what, What::Established(_)));
+    let known: HashSet<_> = known
+        .flat_map(|of| [of.called, of.server].map(|at| (of.pod, at)))
+        .collect();
     let flows = evidence.counters.snapshot.flows.iter().flatten();
-    flows.filter_map(move |flow| {
+    let symptoms = flows.filter_map(move |flow| {
         let called = flow
             .called()
             .filter(|to| !to.ip().is_unspecified() && flow.traffic.errors.is_empty())?;
         let (failed, result, rule) = failures(flow);
+        let is_new =
+            flow.fails_more() && failed > 0 && !known.contains(&(Some(&*flow.pod), Some(called)));
         let is_wanted = result == Outcome::Closed || evidence.may_lack_connections();
-        if !is_wanted || !are_many(failed, flow.traffic.calls()) {
+        if !(is_new || is_wanted && are_many(failed, flow.traffic.calls())) {
             return None;
         }
         // An event may have another name for its pod than the flow, so only the address is compared.
@@ -37,7 +45,7 @@ pub(super) fn of_clients<'a>(evidence: &'a Evidence) -> impl Iterator<Item = Sym
                 .flat_map(Failure::asked)
                 .collect()
         });
-        let last = last_use(evidence, flow).filter(|_| !reported.contains(&called))?;
+        let last = last_use(evidence, flow).filter(|_| is_new || !reported.contains(&called))?;
         Some(Symptom {
             is_pod_replaced: flow.pod_replaced,
             called: Some(called),
@@ -53,11 +61,12 @@ pub(super) fn of_clients<'a>(evidence: &'a Evidence) -> impl Iterator<Item = Sym
             }),
             ..Symptom::new(What::Established(result), rule, Some(&flow.pod))
         })
-    })
+    });
+    symptoms.collect()
 }
 
-/// Servers with a remote client. That client may be outside the cluster, where nobody else sees its failures. Only a question
-/// shows these. `known`: the other symptoms. Those with events say more.
+/// Servers with a remote client. That client may be outside the cluster, where nobody else sees its failures.
+/// `known`: the other symptoms. Those with events say more.
 pub(super) fn of_servers<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Symptom<'a>> {
     let snapshot = evidence.counters.snapshot;
     let flows = snapshot
@@ -94,7 +103,7 @@ pub(super) fn of_servers<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
             server: client,
             is_server_end: true,
             own_port: Some(flow.port),
-            is_below_threshold: true,
+            is_weak: true,
             is_start_unknown: first.is_none(),
             failed,
             period: Some(Period {
@@ -160,7 +169,7 @@ pub(super) fn of_dns_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             server: Some((client, 0).into()),
             is_server_end: true,
             own_port: Some(DNS_PORT),
-            is_below_threshold: true,
+            is_weak: true,
             is_start_unknown: true,
             failed,
             period,
@@ -200,23 +209,20 @@ fn first_failure(evidence: &Evidence, flow: &Flow, result: Outcome) -> Option<Sy
     endings.iter().filter_map(start).min()
 }
 
-/// The more frequent kind of failure that has no excuse.
+/// The more frequent kind of failure.
 fn failures(flow: &Flow) -> (u64, Outcome, Rule) {
-    let count = |endings: &[Ending]| {
-        let unexcused = endings
-            .iter()
-            .filter(|ending| Excuse::of_outcome(flow, **ending).is_none());
-        unexcused
-            .map(|ending| flow.traffic.count(*ending))
-            .fold(0, u64::saturating_add)
-    };
+    let count = |endings: &[Ending]| sum(endings.iter().map(|ending| flow.traffic.count(*ending)));
     // A server's connection also stalls if its client goes away.
     let given_up = match flow.side {
         Side::Client => count(&[Ending::GivenUp, Ending::Stalled]),
         Side::Server => count(&[Ending::GivenUp]),
     };
     let closed = count(&[Ending::Closed, Ending::Reset]);
-    if given_up > closed {
+    let hanging = flow.past.as_ref().filter(|past| past.hangs);
+    let waiting = hanging.map_or(0, |_| flow.traffic.waiting);
+    if waiting > given_up.max(closed) {
+        (waiting, Outcome::Stalled, Rule::ConnectionsUnanswered)
+    } else if given_up > closed {
         (given_up, Outcome::Unanswered, Rule::ConnectionsUnanswered)
     } else {
         (closed, Outcome::Closed, Rule::ConnectionsReset)
@@ -229,6 +235,8 @@ fn last_use(evidence: &Evidence, flow: &Flow) -> Option<SystemTime> {
         .traffic
         .idle_seconds
         .min(counters.snapshot.window_seconds);
+    let is_hanging = flow.past.as_ref().is_some_and(|past| past.hangs);
+    let idle = if is_hanging { 0.0 } else { idle };
     counters
         .now
         .checked_sub(Duration::try_from_secs_f64(idle).ok()?)

@@ -2,16 +2,6 @@
 
 /// Connections that end within so many seconds end together, as when their process exits.
 pub const CLOSED_TOGETHER: f64 = 1.0;
-/// Seconds between the closes of a runtime that cleans up, and the exit of its process.
-pub const CLEAN_UP: f64 = 0.25;
-/// A server that has answered so many connections in a row is expected to go on: if the waits are long, and if they are
-/// short. A pool that closes its idle connections between two polls must stay below the first.
-pub const RELIABLE_ANSWERS: [u64; 2] = [100, 20];
-/// With so many answered connections for each unanswered one, the client cancels some requests: if the waits are long, and if
-/// they are short. Long polls end unanswered more often.
-pub const ANSWERS_PER_UNANSWERED: [u64; 2] = [3, 9];
-/// So many of the answers before the first failure count. There may have been hours of them.
-pub const EARLIER_ANSWERS: u64 = 50;
 /// The shortest idle timeout of a server, in seconds. One that closes sooner does not keep connections at all.
 pub const SHORTEST_IDLE_TIMEOUT: f64 = 0.5;
 /// The fewest idle seconds after which a device on the way forgets a connection. A shorter pause is part of normal use.

@@ -12,9 +12,6 @@ pub const PATTERN: usize = 3;
 pub const OUTAGE_SHARE: f64 = 0.05;
 /// From this share of failed calls on, retries no longer help a client, nor does its cache help a DNS server.
 pub const MOST_CALLS: f64 = 0.5;
-/// Three or four failures during a rollout are few if they are less than this share of the client's connects. A client that
-/// seldom calls has a high share after one unlucky moment.
-pub const ROLLOUT_SHARE: f64 = 0.1;
 /// From this share on, a count is that of all calls. Two counts of the same calls have windows that differ by a few seconds, and
 /// random choice between two replicas seldom gives one so many.
 pub const NEARLY_ALL: f64 = 0.9;

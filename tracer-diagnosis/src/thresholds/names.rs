@@ -11,8 +11,6 @@ pub const NAME_LATE: f64 = 10.0;
 pub const NXDOMAIN_CACHED: f64 = 45.0;
 /// A name resolves again if no lookup has failed for so many seconds. One answer may come between two failures.
 pub const NAME_STAYS_RESOLVED: f64 = 3.0;
-/// A pod fails if it asks for so many different names in vain. Programs probe a few optional names.
-pub const MANY_MISSING_NAMES: u64 = 100;
 /// One query goes round [`PATTERN`](super::PATTERN) times within this time. A server that probes itself waits a second
 /// between its tries.
 pub const DNS_LOOP_ROUNDS: Duration = Duration::from_millis(300);

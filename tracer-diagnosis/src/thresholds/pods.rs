@@ -15,39 +15,15 @@ pub const CLIENTS_NOTICE_END: f64 = 3.0;
 pub const NODE_FOLLOWS_ENDPOINTS: f64 = 10.0;
 /// Failures within so many seconds of each other are one burst. Clients that retry do so sooner.
 pub const BURST_PAUSE: f64 = 2.0;
-/// Seconds without a refusal that end a series. Probes come every 10 s by default, and some every 30 s.
-pub const SERIES_PAUSE: f64 = 35.0;
-/// Seconds for which a pod may refuse probes, unless its startup probes allow more. Just under a minute, so that the seventh
-/// of probes that come every 10 s exceeds it.
-pub const STARTUP_REFUSALS: f64 = 59.0;
 /// A monitor calls at most once in so many seconds: once a second, with some jitter. Faster calls are an application's work.
 pub const MONITOR_PAUSE: f64 = 0.9;
 /// A few calls at a fixed period of so many seconds or more are a monitor's: 10 s, with some jitter. A person retries sooner.
 pub const SCRAPE_PAUSE: f64 = 9.0;
-/// The fewest seconds between two probes of the kubelet: it has up to three probes, each once a second.
-pub const KUBELET_PROBE_PAUSE: f64 = 0.2;
-/// The fewest seconds between two calls of a pod that waits for its own port. A start script polls faster than a probe.
-pub const OWN_PORT_POLL_PAUSE: f64 = 0.05;
 /// Three quarters of a monitor's probes come within this share of its period. An application's calls are less regular.
 pub const PROBE_JITTER: f64 = 0.15;
-/// Seconds for which a client may redial the address of a deleted pod. DNS keeps the address for 30 s, and gRPC asks again only
-/// after another 30 s.
-pub const REDIALS_END: f64 = 65.0;
-/// The same for a member of a cluster that talks to other members. It may wait for them to agree that one has left.
-pub const MEMBER_REDIALS_END: f64 = 300.0;
-/// Attempts are redials, and not a replica's share of the calls, if another replica gets so many calls for each of them.
-pub const CALLS_PER_REDIAL: f64 = 4.0;
-/// Most attempts a second of a client that only waits or redials. etcd tries ten times a second on each of three streams.
-pub const MOST_RETRIES: f64 = 50.0;
 /// Seconds for which a new pod may keep others waiting, on top of what its probes allow. An init container, which is made for
 /// waiting, gets twice as long. So does every client, unless the question names it.
 pub const FIRST_START: f64 = 60.0;
-/// Pods that were created within so many seconds belong to one installation.
-pub const INSTALLED_TOGETHER: f64 = 120.0;
-/// The agent learns within so many seconds of the first failure what the API server knows of the other end.
-pub const STAGE_KNOWN: f64 = 8.0;
-/// The same if its budget of requests is used up, as when many pods start together: a question then waits 15 s for its turn.
-pub const STAGE_KNOWN_LATEST: f64 = 20.0;
 /// From this share of the time on, waiting for a CPU explains why a server does not answer: it waits more than it can work.
 pub const CPU_STARVED_SHARE: f64 = 0.5;
 /// A measurement is of "the last 10 s" for so many seconds, which allows for the time until the next one.
@@ -74,7 +50,3 @@ pub const KILL_MATTERS: f64 = 90.0;
 pub const EVENTS_LAG: f64 = 1800.0;
 /// A new node becomes ready within so many seconds.
 pub const NODE_JOINS: f64 = 300.0;
-/// Most clusters take their pods' IPv4 addresses from a network with a prefix of this length.
-pub const USUAL_POD_NETWORK: u32 = 16;
-/// The same for the largest networks that are common, such as the defaults of GKE and OpenShift.
-pub const WIDEST_POD_NETWORK: u32 = 14;

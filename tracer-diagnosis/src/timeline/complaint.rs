@@ -81,7 +81,7 @@ impl Fitting {
             )
         });
         let used = render::complaint::asked(&asked).into_iter();
-        let limit = "the history has no single calls, no excused ones and no error answers";
+        let limit = "the history has no single calls";
         Some(Self {
             notes: ([first].into_iter().chain(named))
                 .chain(used.map(|(label, text)| format!("{label}: {text}")))

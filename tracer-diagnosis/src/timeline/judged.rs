@@ -78,8 +78,8 @@ pub(super) fn revise(histories: &mut [(String, History)], answers: &[bundle::Ans
     }
 }
 
-/// Gives the faults that go on the causes of the present verdict, which also has the API server's objects, a trace, and the
-/// sensitivity of the question. A fault that no node has recorded is added.
+/// Gives the faults that go on the causes of the present verdict, which also has the API server's objects and a trace.
+/// A fault that no node has recorded is added.
 pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers, now: SystemTime) {
     present.judge(|cluster, question, judgement| {
         let outliers = cluster.connections.outliers();
@@ -87,7 +87,7 @@ pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers
         let places: HashMap<Id, InChain> = places(&judgement.chains).collect();
         for (number, chain) in judgement.chains.iter().enumerate().take(MOST_FINDINGS) {
             let finding = finding(chain, &context);
-            if finding.is_over || finding.weight <= Weight::Few {
+            if finding.is_over || finding.weight <= Weight::Noted {
                 continue;
             }
             let cause = Cause::of(chain.root, &finding, BTreeSet::new(), false);

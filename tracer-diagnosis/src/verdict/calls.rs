@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// The calls of the window between one caller and one server. `seen` is the sum of `served`, `waiting`, `excused` and `failed`.
+/// The calls of the window between one caller and one server. `seen` is the sum of `served`, `waiting`, `corrected`, `expected` and `failed`.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Calls {
     /// The node that has counted them.
@@ -18,11 +18,13 @@ pub struct Calls {
     pub seen: u64,
     /// Those that got an answer, or needed none.
     pub served: u64,
-    /// Open connects and requests, and failures that may still turn out to be part of a start.
+    /// Open connects and requests.
     pub waiting: u64,
-    /// Failures that do not count, by the name of their excuse or their harmless cause.
-    pub excused: BTreeMap<&'static str, u64>,
-    /// The other failures.
+    /// Failures that are no failed calls, by the name of the fact that shows it, such as `address-fallback`.
+    pub corrected: BTreeMap<&'static str, u64>,
+    /// Failures that a user has declared as expected.
+    pub expected: u64,
+    /// The other calls that have failed or were given up.
     pub failed: u64,
     /// The part of `failed` that is in no finding.
     pub unexplained: u64,

@@ -143,7 +143,7 @@ pub struct Match {
     /// False if this ending only may give the error, as when a client retries until its deadline.
     #[serde(rename = "direct")]
     pub is_direct: bool,
-    /// False if the calls are excused, or look normal.
+    /// False if the calls are corrected or expected, or look normal.
     #[serde(rename = "failed")]
     pub has_failed: bool,
     /// The pods that made them.
@@ -168,12 +168,6 @@ pub struct Match {
     pub causes: Vec<&'static str>,
     /// The places of those findings in `findings`, from 0.
     pub findings: Vec<usize>,
-    /// If they are too few for a finding about many pods: the headline of each of `causes` in a question about their pod.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub causes_of_pod: Vec<String>,
-    /// True if they did not end normally, and are in no finding.
-    #[serde(skip)]
-    pub is_small: bool,
     /// Unless they have failed: why they may be harmless.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub harmless: Option<String>,

@@ -8,14 +8,14 @@ use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 use tracer_model::time::Time;
-use tracer_model::{history::PathChange, rule::Rule, trace::Direction};
+use tracer_model::{history::PathChange, past::Past, rule::Rule, trace::Direction};
 
 use super::route::RouteReport;
 use crate::causes::command::Command;
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::path::Step;
 use crate::evidence::hop::Hop;
-pub use crate::link::fault::Weight;
+pub use crate::link::{fault::Weight, standing::Fact};
 use crate::locate::client::Client;
 use crate::words::rfc3339;
 
@@ -27,6 +27,18 @@ pub struct Finding {
     pub rule: Rule,
     /// How bad it is.
     pub weight: Weight,
+    /// For failed calls: the fact for which they give the state `fails`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fails_because: Option<Fact>,
+    /// Where a user has declared them as expected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected: Option<String>,
+    /// What they did before, on the node that shows most.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub past: Option<Past>,
+    /// The `before` line: `past` in words, or that a pod starts or ends.
+    #[serde(skip)]
+    pub before: Option<String>,
     /// The id of its cause.
     pub cause: &'static str,
     /// Whether the cause is observed or inferred.

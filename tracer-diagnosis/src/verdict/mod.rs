@@ -7,10 +7,12 @@ pub mod lookup;
 pub mod proof;
 pub mod route;
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::Serialize;
 use tracer_model::nodes::Nodes;
-use tracer_model::time::Time;
+use tracer_model::{past::Counts, time::Time};
 
 pub use crate::judge::health::{Health, Watched};
 use crate::verdict::calls::Calls;
@@ -68,6 +70,9 @@ pub struct Verdict {
     /// Who was asked, in a verdict from several nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<Nodes>,
+    /// By node and pod: the sum of its TCP rows in which calls have failed. `calls` has only the first of them.
+    #[serde(skip)]
+    pub failing_rows: BTreeMap<(String, String), Counts>,
     /// The lines before the findings. If none of those needs action, they are the first of `sentences`.
     #[serde(skip)]
     pub all_clear: Vec<String>,
@@ -92,7 +97,7 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// True if no finding needs action, and each call that did not succeed may be harmless.
+    /// True if no finding needs action, although calls may have failed.
     pub const fn has_no_fault(&self) -> bool {
         matches!(self.health, Health::Fine | Health::Unknown) || !self.doubts.is_empty()
     }

@@ -57,7 +57,7 @@ fn ask_node(recording: &Recording) -> Vec<Asked> {
 }
 
 /// Asks the recording's own question, and about the whole cluster. If the first has no fault, it also asks about each pod
-/// with traffic, because some excuses appear only then.
+/// with traffic, because some causes appear only then.
 fn ask_cluster(mut answers: Answers) -> Vec<Asked> {
     let own = answers.verdict().unwrap();
     let mut more = vec![("-A".to_owned(), Subject::All)];
@@ -104,7 +104,7 @@ fn summary(finding: &Finding) -> String {
 fn all_verdicts_are_right() {
     health_and_causes_are_as_reviewed();
     every_cause_has_a_recording();
-    every_row_balances_and_every_failure_has_a_finding_or_an_excuse();
+    every_row_balances_and_no_failure_is_fine();
     eight_in_nine_findings_and_fine_answers_are_short();
     no_check_asks_a_node_that_has_answered();
 }
@@ -159,7 +159,7 @@ fn verdicts() -> impl Iterator<Item = (String, &'static Verdict)> {
     })
 }
 
-fn every_row_balances_and_every_failure_has_a_finding_or_an_excuse() {
+fn every_row_balances_and_no_failure_is_fine() {
     /// A row of each has more results than calls.
     const MISCOUNTED: [&str; 2] = [
         "node/client-and-server-bursts",
@@ -168,10 +168,14 @@ fn every_row_balances_and_every_failure_has_a_finding_or_an_excuse() {
     let mut flaws = Vec::new();
     for (name, verdict) in verdicts() {
         for row in &verdict.calls {
-            let sum = row.served + row.waiting + row.excused.values().sum::<u64>() + row.failed;
-            let is_hidden =
-                row.failed > 0 && !matches!(verdict.health, Health::FailsElsewhere | Health::Sick);
-            if sum != row.seen || row.unexplained > 0 || is_hidden {
+            let sum = row.served
+                + row.waiting
+                + row.corrected.values().sum::<u64>()
+                + row.expected
+                + row.failed;
+            let is_clear = matches!(verdict.health, Health::Fine | Health::Unknown);
+            assert!(row.failed == 0 || !is_clear, "{name}: {row:?}");
+            if sum != row.seen {
                 flaws.push(format!("{name}: {row:?}"));
             }
         }
@@ -186,14 +190,17 @@ fn eight_in_nine_findings_and_fine_answers_are_short() {
     for (_, verdict) in ALL.iter().map(|(_, asked)| &asked[0]) {
         let text = text(verdict);
         let lines = text.lines().filter(|line| !line.is_empty()).count();
+        // The block of a finding is measured by itself.
         if !verdict.doubts.is_empty() {
-            doubts.push(lines);
+            doubts.extend((!text.contains("\ninfo[")).then_some(lines));
         } else if verdict.has_no_fault() {
             fine.push(lines);
         }
-        let blocks = text
-            .split("\n\n")
-            .filter(|block| block.starts_with("warning[") || block.starts_with("critical["));
+        let blocks = text.split("\n\n").filter(|block| {
+            ["info[", "warning[", "critical["]
+                .iter()
+                .any(|start| block.starts_with(start))
+        });
         let is_own = |line: &&str| !line.starts_with("  info[") && !line.starts_with("--output");
         findings.extend(blocks.map(|block| block.lines().take_while(is_own).count()));
     }

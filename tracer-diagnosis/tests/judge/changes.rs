@@ -47,7 +47,6 @@ fn lines(of_node: &[Change], of_objects: &[Change]) -> Vec<String> {
     let question = Question {
         scope: &Scope::from_iter([Subject::Node("n1".into())]),
         home: Some(node),
-        sensitivity: tracer_diagnosis::causes::sensitivity::Sensitivity::Normal,
     };
     let directory = Directory {
         changes: of_objects.to_vec(),

@@ -10,7 +10,10 @@ use tracer_model::{
 use super::recorded::{RECORDED, Recorded};
 
 fn load(name: &str) -> Recording {
-    let (snapshot, events) = recordings::text(name);
+    parse(recordings::text(name))
+}
+
+fn parse((snapshot, events): (String, String)) -> Recording {
     let count = events.lines().count();
     let text = format!("{{\"tracer_recording\":1,\"events\":{count}}}\n{snapshot}\n{events}");
     Recording::parse(&text).unwrap()
@@ -75,7 +78,13 @@ fn each_incident_comes_first_among_healthy_nodes() {
 
 #[test]
 fn a_warning_on_one_node_does_not_hide_an_outage_on_another() {
-    let (fills, mut fails) = (load("table-fills"), load("deleted-pod"));
+    // The pod was deleted an hour earlier, so its allowance is over.
+    let earlier = |text: String| text.replace("T05:04:26.235Z", "T04:04:26.235Z");
+    let (snapshot, events) = recordings::text("deleted-pod");
+    let (fills, mut fails) = (
+        load("table-fills"),
+        parse((earlier(snapshot), earlier(events))),
+    );
     let verdict = ask(Subject::All, &[("a", &fills), ("b", &fails)]);
     assert_eq!(verdict.health, Health::FailsElsewhere);
     assert_eq!(verdict.findings[0].cause, "deleted-pod");

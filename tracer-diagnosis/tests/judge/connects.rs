@@ -10,19 +10,19 @@ const NONE: &Value = &Value::Null;
 const DB: &str = "10.0.0.9:80";
 
 #[test]
-fn a_port_scan_is_no_finding_and_hides_none() {
+fn a_port_scan_is_only_a_warning_and_hides_no_fault() {
     let scan = (0..59).fold(Scene::new(), |scene, n| {
         scene.calls(
             ("monitor", &format!("10.0.0.9:{}", 8000 + n), "refused"),
             [n + 1],
         )
     });
-    assert_eq!(causes(&scan.node()), [""; 0]);
-    let monitor = scan.pod("monitor");
-    assert_eq!(
-        (causes(&monitor), monitor.health),
-        (vec!["port-scan"], Health::Warning)
-    );
+    for verdict in [scan.node(), scan.pod("monitor")] {
+        assert_eq!(
+            (causes(&verdict), verdict.health),
+            (vec!["port-scan"], Health::Warning)
+        );
+    }
     let both = scan.calls(("cart", "10.0.0.7:80", "refused"), 54..60);
     assert_eq!(both.node().findings[0].pods, ["shop/cart"]);
 }
@@ -133,11 +133,11 @@ fn only_a_drop_of_the_same_calls_explains_them() {
         scene.event("drop", pod, 57, &[&drop]).node().health
     };
     assert_eq!(health("cart", DB, "netfilter_drop"), Health::Sick);
-    assert_eq!(health("cart", DB, "neigh_failed"), Health::FailsElsewhere);
-    assert_eq!(health("web", DB, "netfilter_drop"), Health::FailsElsewhere);
+    assert_eq!(health("cart", DB, "neigh_failed"), Health::Warning);
+    assert_eq!(health("web", DB, "netfilter_drop"), Health::Warning);
     assert_eq!(
         health("cart", "10.0.0.8:80", "netfilter_drop"),
-        Health::FailsElsewhere
+        Health::Warning
     );
 }
 
@@ -228,17 +228,11 @@ fn resets_are_a_finding_only_if_they_interrupt_calls_for_longer_than_a_restart()
 }
 
 #[test]
-fn one_unanswered_request_may_have_been_cancelled() {
-    let health = |seconds| {
-        Scene::new()
-            .calls(("cart", DB, "unanswered"), seconds)
-            .node()
-            .health
-    };
-    assert_eq!(
-        [health(58..59), health(58..60)],
-        [Health::Warning, Health::FailsElsewhere]
-    );
+fn unanswered_requests_without_a_past_are_a_warning() {
+    for seconds in [58..59, 40..60] {
+        let scene = Scene::new().calls(("cart", DB, "unanswered"), seconds);
+        assert_eq!(scene.node().health, Health::Warning);
+    }
 }
 
 /// Each connection falls silent, and is then given up.
@@ -334,40 +328,17 @@ fn the_holder_of_a_source_port_is_named_only_if_most_packets_have_one() {
     );
 }
 
-/// In each scene, the server's close was not seen for two connections. In the third, nginx passes on the polls of jobs that exit.
 #[test]
-fn polls_at_a_busy_server_are_harmless_unless_it_never_closes_its_end() {
-    for scene in [
+fn polls_and_repeated_requests_without_a_past_are_a_warning() {
+    for name in [
         "long-polls-at-busy-server",
         "first-long-polls-at-busy-server",
         "short-polls-at-busy-server",
+        "rounds-of-polls-at-proxy",
+        "proxy-retries",
     ] {
-        let (snapshot, mut events) = recordings::load(scene);
+        let (snapshot, events) = recordings::load(name);
         let verdict = tracer_diagnosis::judge(&snapshot, &events, None);
-        assert!(verdict.has_no_fault(), "{scene}");
-        for event in &mut events {
-            std::sync::Arc::make_mut(&mut event.circumstances).server_closed = false;
-        }
-        let verdict = tracer_diagnosis::judge(&snapshot, &events, None);
-        assert!(!verdict.has_no_fault(), "{scene}");
-    }
-}
-
-/// Three polls end every 10 s, with 20 answers in between. Each event waits for its own server's close.
-#[test]
-fn a_round_of_polls_is_harmless_whichever_of_its_events_are_still_missing() {
-    let (snapshot, events) = recordings::load("rounds-of-polls-at-proxy");
-    let polls = (0..events.len()).filter(|at| events[*at].pod.ends_with("/nginx"));
-    let round: Vec<usize> = polls.rev().take(3).collect();
-    assert_eq!(round.len(), 3);
-    for missing in 0..8 {
-        let mut events = events.clone();
-        for (bit, place) in round.iter().enumerate() {
-            if missing >> bit & 1 == 1 {
-                events.remove(*place);
-            }
-        }
-        let verdict = tracer_diagnosis::judge(&snapshot, &events, None);
-        assert!(verdict.has_no_fault(), "{missing:03b}");
+        assert_eq!(verdict.health, Health::Warning, "{name}");
     }
 }

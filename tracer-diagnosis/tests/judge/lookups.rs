@@ -54,7 +54,7 @@ fn few_local_failures_rank_below_many_remote_failures() {
 fn datagrams_that_several_pods_lose_add_up() {
     let lost = ("receive", "socket_buffer_full");
     let one = Scene::new().count("a", lost, 4, 58);
-    assert_eq!(one.node().health, Health::Warning);
+    assert_eq!(one.node().health, Health::FailsElsewhere);
     assert_eq!(one.count("b", lost, 1, 58).node().health, Health::Sick);
 }
 
@@ -116,6 +116,6 @@ fn lookups_of_one_type_are_pointed_out_only_if_the_other_type_succeeds() {
         let scene = Scene::new().lookups(("cart", DNS, "server"), 54..60, [&more, NONE]);
         let node = scene.succeed("cart", "dns", succeeded, 59).node();
         says(&node, &["SERVFAIL"]);
-        assert_eq!(node.sentences[0].contains("(AAAA)"), is_said);
+        assert_eq!(node.findings[0].sentence.contains("(AAAA)"), is_said);
     }
 }

@@ -289,19 +289,6 @@ fn a_pod_without_events_joins_the_others_but_its_own_verdict_claims_no_cause() {
 }
 
 #[test]
-fn two_small_faults_matter_together() {
-    let one = Scene::new().succeed("cart", "connect", 1000, 50).blocked(
-        "cart",
-        "10.0.0.9:80",
-        56..60,
-        &firewall(),
-    );
-    assert!(one.node().has_no_fault());
-    let two = one.calls(("cart", "10.0.0.8:80", "timeout"), 56..60);
-    assert!(!two.node().has_no_fault());
-}
-
-#[test]
 fn rules_and_old_entries_for_one_deleted_pod_are_one_fault() {
     let gone = json!({"last_owner": "shop/api-2", "owner_gone_since": time(10)});
     let mut drop =

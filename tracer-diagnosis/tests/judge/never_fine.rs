@@ -1,7 +1,7 @@
 //! A pod whose calls to a peer all keep failing, and that reaches no replacement, is never `fine` when somebody asks about it.
 //!
-//! Each seed draws the failure, the peer, the client's pace and its circumstances. The failures last longer than the waits in
-//! `src/expected/away.rs`, and each call needs an answer.
+//! Each seed draws the failure, the peer, the client's pace and its circumstances. The failures last longer than the allowances in
+//! `tracer_model::fails`, and each call needs an answer.
 
 use std::collections::BTreeMap;
 
@@ -309,7 +309,7 @@ impl Case {
 fn a_pod_whose_calls_to_a_peer_all_keep_failing_is_not_fine() {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[1; 32]);
     let empty = Scene::new().at(NOW).snapshot;
-    // By the kind of failure and the excuse: how many, and one case.
+    // By the kind of failure and the causes: how many, and one case.
     let mut fine: BTreeMap<String, (usize, Case)> = BTreeMap::new();
     for _ in 0..DRAWS {
         let case = Case::draw(&mut random);
@@ -320,7 +320,12 @@ fn a_pod_whose_calls_to_a_peer_all_keep_failing_is_not_fine() {
             .map(|(number, second)| case.event(number, second))
             .collect();
         let verdict = judge(&snapshot, &events, snapshot.pods.first());
-        if verdict.has_no_fault() {
+        // Without a past, a request that the client gives up may be a long poll.
+        let is_too_mild = match case.kind {
+            Kind::Unanswered(..) => matches!(verdict.health, Health::Fine | Health::Unknown),
+            _ => verdict.has_no_fault(),
+        };
+        if is_too_mild {
             let key = format!("{:?} {:?}", case.kind, super::causes(&verdict));
             fine.entry(key).or_insert((0, case)).0 += 1;
         }

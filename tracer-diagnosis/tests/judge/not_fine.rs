@@ -1,4 +1,4 @@
-//! Outages whose calls all have an excuse, and subjects without evidence. None of them is `fine`.
+//! Outages without a past, and subjects without evidence. None of them is `fine`.
 
 use std::{fs::File, path::Path};
 
@@ -71,17 +71,25 @@ fn warns(verdict: &Verdict, words: &str) {
 }
 
 #[test]
-fn an_outage_with_an_excuse_is_a_warning_that_names_its_calls() {
+fn an_outage_without_a_past_is_a_warning_that_names_its_calls() {
     for (name, words) in [
         ("burst-of-resets", "300 of 400 calls"),
         ("hung-all-10", "given up by the client after 10"),
         ("hung-all-30", "given up by the client after 30"),
         ("hung-some-10", "27 of"),
         ("hung-some-half", "90 of 301 calls"),
-        ("logins-refused", "error-answer"),
     ] {
         warns(&outage(name).verdict().unwrap(), words);
     }
+}
+
+#[test]
+fn refused_logins_need_no_past() {
+    let verdict = outage("logins-refused").verdict().unwrap();
+    assert_eq!(
+        (verdict.health, verdict.findings[0].cause),
+        (Health::FailsElsewhere, "login-refused")
+    );
 }
 
 #[test]
@@ -112,7 +120,9 @@ fn error_answers_alone_reach_a_question_about_the_cluster() {
             is_redacted: false,
         });
     }
-    warns(&ask(&answers, &["all"]), "error-answer");
+    let verdict = ask(&answers, &["all"]);
+    assert_eq!(verdict.health, Health::FailsElsewhere, "{}", text(&verdict));
+    assert_eq!(super::causes(&verdict), ["login-refused"]);
 }
 
 #[test]

@@ -98,7 +98,7 @@ fn a_fault_is_in_the_past_tense_once_calls_succeed_again() {
     );
     assert_eq!(
         (repaired.health, repaired.findings[0].is_over),
-        (Health::FailsElsewhere, true)
+        (Health::Warning, true)
     );
     let dead = DeadEndpoint {
         destination: "10.96.0.9:80".into(),
@@ -334,7 +334,7 @@ fn a_verdict_with_a_fault_leads_to_the_manual() {
     use tracer_diagnosis::{judge, recordings, render::text::manual};
     for (recording, last) in [
         ("fine", "\ncalls: tracer calls\n"),
-        ("deleted-pod", "\nmore: tracer explain deleted-pod\n"),
+        ("overflow", "\nmore: tracer explain neighbour-table-full\n"),
     ] {
         let (snapshot, failures) = recordings::load(recording);
         assert_eq!(manual(&judge(&snapshot, &failures, None)), last);

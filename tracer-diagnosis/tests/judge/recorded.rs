@@ -119,7 +119,7 @@ fn every_finding_leads_with_a_short_headline_and_has_a_path() {
             assert_eq!(broken, Vec::from_iter(finding.hop), "{name}: {finding:?}");
             let is_located = finding.hop.is_some() || finding.between.is_some();
             assert!(
-                is_located || finding.weight <= Weight::Few,
+                is_located || finding.weight <= Weight::Noted,
                 "{name}: {finding:?}"
             );
             let is_open = finding.path.iter().any(|step| step.state != State::Passed);

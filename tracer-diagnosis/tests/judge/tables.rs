@@ -107,9 +107,12 @@ fn a_table_that_fills_comes_first_unless_much_fails_already() {
         &["812 of 1,024 entries", "full in about 4 min"],
     );
     for (failed, first) in [(900, "unknown"), (20, "neighbour-table-filling")] {
+        // None has been answered since second 50.
+        let call = ("cart", "10.96.0.10:53", "no_answer");
+        let seconds = (0..failed).map(|number| 55 + 5 * number / failed);
         let failing = scene
             .clone()
-            .count("cart", ("dns", "no_answer"), failed, 58);
+            .lookups(call, seconds, [&serde_json::Value::Null; 2]);
         let failing = failing.succeed("cart", "dns", 1000 - failed, 50);
         let node = failing.node();
         assert_eq!(

@@ -190,11 +190,11 @@ fn an_outside_dns_server_does_not_get_the_name_of_a_pod_that_ignores_as_many_que
     server.figures.episodes[0].signal = "served".into();
     server.figures.episodes[0].cause = "unanswered".into();
     snapshot.pods = vec![client.clone(), server];
-    let known = words(&answers);
+    let known = verdict(&answers)["findings"].to_string();
     assert!(known.contains("failed at 172.30.0.185:53, "), "{known}");
     // Without its pods' addresses, an agent can only go by the counts.
     answers.observations[0].observation.snapshot.addresses.pods = None;
-    let guessed = words(&answers);
+    let guessed = verdict(&answers)["findings"].to_string();
     assert!(
         guessed.contains("failed at 172.30.0.185:53 (trial/bystander)"),
         "{guessed}"

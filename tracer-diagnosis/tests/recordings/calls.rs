@@ -41,7 +41,7 @@ fn every_view_fits_its_schema_and_the_terminal() {
         };
         let unbalanced = view.rows.iter().filter(|row| {
             let sum = row.served.zip(row.waiting).map(|(served, waiting)| {
-                served + waiting + row.excused.values().sum::<u64>() + row.failed
+                served + waiting + row.corrected.values().sum::<u64>() + row.expected + row.failed
             });
             sum != row.seen
         });
@@ -179,7 +179,7 @@ fn answers_that_are_cut_off_fail_although_their_events_are_lost() {
     );
     assert_eq!(
         (answers.verdict().unwrap().health, failed(&answers)),
-        (Health::FailsElsewhere, 200)
+        (Health::Warning, 200)
     );
 }
 
@@ -193,13 +193,13 @@ fn a_few_failures_at_each_of_many_servers_add_up() {
         );
         assert_eq!(
             (all.verdict().unwrap().health, failed(&all)),
-            (Health::FailsElsewhere, 120)
+            (Health::Warning, 120)
         );
         let few = json!({"outcomes": {outcome: 1, "answered": 99}, "answers": 99});
         let few = with_flows(30, &few, are_events_lost);
         assert_eq!(
             (few.verdict().unwrap().health, failed(&few)),
-            (Health::Warning, 0)
+            (Health::Warning, 30)
         );
     }
 }

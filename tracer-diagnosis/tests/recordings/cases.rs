@@ -70,15 +70,6 @@ pub fn verdict(answers: &Answers) -> Value {
     }
 }
 
-/// The state of such a verdict. It is `no fault` if each call that did not succeed may be harmless.
-pub fn state(verdict: &Value) -> &str {
-    match verdict["health"].as_str().unwrap() {
-        "fine" | "unknown" => "no fault",
-        "warning" if verdict["doubts"].is_array() => "no fault",
-        health => health,
-    }
-}
-
 /// The findings of such a verdict.
 pub fn findings(verdict: &Value) -> &[Value] {
     verdict["findings"].as_array().unwrap()

@@ -126,7 +126,7 @@ fn the_dns_proxy_is_blamed_after_a_restart_of_the_agent_but_not_beside_an_old_on
 #[test]
 fn its_restarts_and_the_redials_that_it_drops_are_no_fault() {
     for name in ["agents-restart", "redial-of-vacant-address"] {
-        expect(case(name), &[": warning", "may be harmless"], &["warning["]);
+        expect(case(name), &[": warning", "did not succeed"], &["warning["]);
     }
 }
 

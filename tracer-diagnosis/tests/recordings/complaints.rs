@@ -39,7 +39,10 @@ pub fn words(verdict: &Verdict) -> String {
 }
 
 fn serious(verdict: &Verdict) -> BTreeSet<String> {
-    let findings = verdict.findings.iter().filter(|of| of.weight > Weight::Few);
+    let findings = verdict
+        .findings
+        .iter()
+        .filter(|of| of.weight > Weight::Noted);
     findings
         .map(|of| format!("{} {:?} {}", of.cause, of.certainty, of.headline))
         .collect()
@@ -128,7 +131,7 @@ fn the_answer_has_the_deciding_evidence() {
             Some("Connection refused"),
             Some("203.0.113.113:8113"),
             &[
-                "fails; 72 calls",
+                "warning; 72 calls",
                 "the source port takes only",
                 "[outside-server-refuses]",
             ],
@@ -189,9 +192,9 @@ fn the_answer_has_the_deciding_evidence() {
             Some("dial tcp 192.0.2.1:8113: connect: connection refused"),
             None,
             &[
-                "fails; no call matches your error",
+                "warning; no call matches your error",
                 "72 others may",
-                "warning[outside-server-refuses]",
+                "info[outside-server-refuses]",
             ],
         ),
     ] {
@@ -203,7 +206,7 @@ fn the_answer_has_the_deciding_evidence() {
 }
 
 #[test]
-fn calls_that_may_be_harmless_get_their_excuse_if_somebody_complains() {
+fn calls_that_give_only_a_warning_count_as_failed_if_somebody_complains() {
     for (name, error, calls) in [
         (
             "cancel-requests-at-outside-postgres",
@@ -222,10 +225,7 @@ fn calls_that_may_be_harmless_get_their_excuse_if_somebody_complains() {
         let verdict = complaint(Some(error), None).verdict(case(name)).unwrap();
         let first = &verdict.complaint.as_ref().unwrap().matches[0];
         assert_eq!((verdict.health, first.count), (Health::Warning, calls));
-        assert!(
-            first.harmless.as_ref().unwrap().contains("answers most"),
-            "{first:?}"
-        );
+        assert!(first.has_failed && first.harmless.is_none(), "{first:?}");
     }
 }
 
@@ -298,7 +298,7 @@ fn a_few_failed_calls_get_their_cause_in_a_question_about_the_cluster() {
     let verdict = asked.verdict(case("calls-by-hand")).unwrap();
     let mut matches = verdict.complaint.as_ref().unwrap().matches.iter();
     assert!(
-        matches.any(|of| of.causes == ["listens-on-loopback"] && of.findings.is_empty()),
+        matches.any(|of| of.causes == ["listens-on-loopback"] && of.findings.len() == 1),
         "{}",
         words(&verdict)
     );

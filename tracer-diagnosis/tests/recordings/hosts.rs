@@ -61,20 +61,13 @@ impl Host<'_> {
         assert_eq!(of_pod.len(), expected.len(), "{name}: {of_pod:#?}");
     }
 
-    /// Expects that the pod has no fault, and no finding about current failures.
+    /// Expects a warning, with this cause as its only finding.
     #[track_caller]
-    pub fn expect_no_fault(&self) {
-        self.expect_each(&[]);
+    pub fn expect_noted(&self, cause: &str) {
+        self.expect(cause, &[]);
         let verdict = self.verdict();
-        assert_eq!(crate::cases::state(&verdict), "no fault", "{verdict:#}");
-    }
-
-    /// Expects that the pod has no fault, and that its verdict shows this cause as normal.
-    #[track_caller]
-    pub fn expect_harmless(&self, cause: &str) {
-        self.expect_no_fault();
-        let verdict = self.verdict();
-        assert_eq!(verdict["findings"][0]["cause"], cause, "{verdict:#}");
+        assert_eq!(verdict["health"], "warning", "{verdict:#}");
+        assert_eq!(verdict["findings"][0]["weight"], "noted", "{verdict:#}");
     }
 
     /// Expects that no finding of the pod contains these words. Pass them in lower case.

@@ -34,23 +34,22 @@ fn with_missed_fallbacks(missed: Range<usize>) -> Box<Recording> {
 }
 
 #[test]
-fn a_few_missed_fallbacks_raise_no_alarm() {
+fn a_few_missed_fallbacks_count_as_failed_and_raise_no_alarm() {
     for missed in 0..=CALLS {
         for first in 0..=CALLS - missed {
             let recording = with_missed_fallbacks(first..first + missed);
-            // A question about the pod is more sensitive, because the user has seen the pod fail.
-            let expected = match missed {
-                0..=3 => ["no fault", "no fault"],
-                4 => ["no fault", "fails_elsewhere"],
-                _ => ["fails_elsewhere"; 2],
+            let health = match missed {
+                0 => "fine",
+                1..=4 => "warning",
+                _ => "fails_elsewhere",
             };
-            for (pod, health) in [None, Some("(netns)/app")].into_iter().zip(expected) {
+            for pod in [None, Some("(netns)/app")] {
                 let verdict = verdict(&recording, pod);
-                assert_eq!(cases::state(&verdict), health, "{missed}: {verdict:#}");
-                let is_excused = findings(&verdict)
+                assert_eq!(verdict["health"], health, "{missed}: {verdict:#}");
+                let is_corrected = findings(&verdict)
                     .iter()
                     .all(|of| of["cause"] == "address-fallback");
-                assert_eq!(is_excused, health == "no fault", "{missed}: {verdict:#}");
+                assert_eq!(is_corrected, missed <= 4, "{missed}: {verdict:#}");
             }
         }
     }
@@ -75,12 +74,12 @@ fn a_pod_that_never_listens_is_not_starting() {
 
 /// `scanner` tried 25 ports. `cart` was refused 4 times, and then the server started to listen.
 #[test]
-fn a_port_scan_and_a_restart_are_normal() {
+fn a_port_scan_and_a_restart_give_only_a_warning() {
     let names = ["scanner", "cart", "api"];
     replay("../node/scan-and-restart", names, |[scanner, cart, api]| {
-        scanner.expect_harmless("port-scan");
-        cart.expect_harmless("server-restart");
-        api.expect_no_fault();
+        scanner.expect_noted("port-scan");
+        cart.expect_noted("port-closed");
+        api.expect_noted("port-closed");
     });
 }
 
@@ -109,6 +108,7 @@ fn a_slow_upstream_server_is_distinguished_from_a_slow_server() {
 }
 
 /// Both clients sent requests of several packets: `cart` to a server that never accepted, and `web` to a host that was gone.
+/// That host reset the connections in the end.
 #[test]
 fn hung_server_and_dead_host_are_not_reported_as_mtu_problems() {
     let names = ["cart", "hung", "web", "dead"];
@@ -118,10 +118,8 @@ fn hung_server_and_dead_host_are_not_reported_as_mtu_problems() {
         |[cart, hung, web, _]| {
             cart.expect("requests-unread", &[HANGS, &failed(5)]);
             hung.expect("requests-unread", &[HANGS, &failed(5)]);
-            web.expect(
-                "unknown",
-                &["does not answer|does not acknowledge", &failed(5)],
-            );
+            let silent = ["does not answer|does not acknowledge", &failed(5)];
+            web.expect_each(&[("unknown", &silent), ("reset-by-server", &[&failed(5)])]);
         },
     );
 }
@@ -153,13 +151,8 @@ fn lost_connections_are_distinguished_from_a_dead_server() {
 
 /// The same client with 4 missed fallbacks, if its refusals have lasted, or if the counter has more of them than there are events.
 #[test]
-fn missed_fallbacks_excuse_neither_lasting_failures_nor_those_without_events() {
-    for (later, without_event, health) in [
-        (0, 0, "no fault"),
-        (20, 0, "fails_elsewhere"),
-        (0, 1, "fails_elsewhere"),
-        (0, 1000, "fails_elsewhere"),
-    ] {
+fn fallbacks_correct_neither_missed_ones_nor_failures_without_events() {
+    for (later, without_event) in [(0, 0), (20, 0), (0, 1), (0, 1000)] {
         let mut recording = with_missed_fallbacks(0..4);
         let snapshot = &mut recording.snapshot;
         let time = *snapshot.time + Duration::from_secs(later);
@@ -174,11 +167,10 @@ fn missed_fallbacks_excuse_neither_lasting_failures_nor_those_without_events() {
             of.recent_attempts += without_event;
         }
         let verdict = verdict(&recording, None);
-        assert_eq!(
-            cases::state(&verdict),
-            health,
-            "{later} {without_event}: {verdict:#}"
-        );
+        let rows = verdict["calls"].as_array().unwrap().iter();
+        let count: u64 = rows.map(|row| row["failed"].as_u64().unwrap()).sum();
+        assert_eq!(count, 4 + without_event, "{later}: {verdict:#}");
+        assert_ne!(verdict["health"], "fine", "{later}: {verdict:#}");
     }
 }
 
@@ -230,7 +222,7 @@ fn only_a_pod_and_port_of_the_service_explain_its_refusals() {
 
 /// nginx and two backends ran in a new pod. One backend got SIGTERM, and nginx answered half of its requests with 502.
 #[test]
-fn a_new_pod_is_not_starting_if_its_server_has_ended() {
+fn a_new_pod_has_stopped_listening_only_if_its_server_was_seen_to_end() {
     let (mut recording, _) = read("loopback-backend-killed");
     let causes = |recording: &Recording| -> Vec<_> {
         let verdict = verdict(recording, Some("(netns)/rp1-proxy"));
@@ -245,7 +237,7 @@ fn a_new_pod_is_not_starting_if_its_server_has_ended() {
             (port.closed_seconds, port.exit_signal) = (None, None);
         }
     }
-    assert_eq!(causes(&recording), ["http-error", "own-port-probe"]);
+    assert_eq!(causes(&recording), ["port-closed"]);
 }
 
 /// nginx passed WebSockets to two backends on a bridge, and the link of one went down.
@@ -262,33 +254,6 @@ fn a_backend_without_a_link_is_neither_a_wrong_route_nor_a_wrong_mtu() {
             .iter()
             .all(|of| of["cause"] != "large-packets-lost")
     );
-}
-
-#[test]
-fn closed_requests_are_not_excused_as_an_exit_if_no_process_exits() {
-    let mut answers = case("jobs-close-before-exit").clone();
-    let exits = |answers: &tracer_diagnosis::Answers| {
-        let findings = answers.verdict().unwrap().findings;
-        findings
-            .iter()
-            .filter(|of| of.cause == "client-exit")
-            .count()
-    };
-    let job = "real-programs-raise-no-alarm/job-1-1-t655d";
-    answers.scope = [tracer_model::question::Subject::Pod(job.into())]
-        .into_iter()
-        .collect();
-    assert_eq!(exits(&answers), 3);
-    for event in answers
-        .observations
-        .iter_mut()
-        .flat_map(|of| &mut of.observation.events)
-    {
-        if let tracer_model::event::Details::ConnectFailure(call) = &mut event.details {
-            call.circumstances.exited = false;
-        }
-    }
-    assert_eq!(exits(&answers), 0);
 }
 
 /// The recording is edited: the agent also knows kube-dns, and that the address is an unused one in the range of Services.

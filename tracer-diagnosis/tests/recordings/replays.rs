@@ -187,22 +187,14 @@ fn a_large_answer_that_is_lost_after_small_ones_is_named() {
 /// Each client sent one message inside TLS, and closed after 2 s without an answer. `shipper` (Node.js) and `script` (Python)
 /// closed TLS in order at port 6514, and `browser` at port 443. `cart` aborted the connection at port 9000.
 #[test]
-fn inside_tls_a_log_shipper_is_fine_and_a_timeout_is_found() {
+fn inside_tls_a_log_shipper_and_a_timeout_both_give_a_warning() {
     let (recording, _) = read("messages-and-requests-inside-tls");
-    for (pod, only_sends) in [
-        ("shipper", true),
-        ("script", true),
-        ("browser", false),
-        ("cart", false),
-    ] {
+    for pod in ["shipper", "script", "browser", "cart"] {
         let name = format!("(netns)/{pod}").parse().unwrap();
         let verdict = node_recording::verdict(&recording, Some(&name)).unwrap();
-        let has_doubt = verdict
-            .blind_spots
-            .iter()
-            .any(|of| of.contains("TLS hides"));
-        let is_fine = verdict.has_no_fault();
-        assert_eq!([is_fine, has_doubt], [only_sends; 2], "{pod}");
+        assert_eq!(verdict.health, tracer_diagnosis::Health::Warning, "{pod}");
+        let text = crate::complaints::words(&verdict);
+        assert!(text.contains("which TLS hides"), "{text}");
     }
 }
 

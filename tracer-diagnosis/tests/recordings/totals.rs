@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
 use tracer_diagnosis::{Answers, Verdict, verdict::finding::Total, words::name};
+use tracer_model::event::Details;
 use tracer_model::question::{Scope, Subject};
 use tracer_model::snapshot::Episode;
 
@@ -54,21 +56,30 @@ fn excess(answers: &Answers, counts: &Counts) -> Vec<String> {
     for ((pod, kind, _), failed) in counts {
         *sums.entry((pod, kind)).or_default() += failed;
     }
-    let pods = answers
-        .observations
-        .iter()
-        .flat_map(|of| &of.observation.snapshot.pods);
     let flaw = |((name, kind), sum): ((&str, &str), u64)| {
-        let own = pods
-            .clone()
-            .filter(|of| name.split_once('/') == Some((&of.namespace, &of.pod)));
-        let episodes = own.flat_map(|of| &of.figures.episodes);
-        let counted: u64 = episodes
-            .filter(|of| kind_of(of) == kind)
-            .map(|of| of.recent_failed)
-            .sum();
+        let (mut counted, mut uncounted) = (0, 0);
+        for node in answers.observations.iter().map(|of| &of.observation) {
+            let pods = node.snapshot.pods.iter();
+            let own = pods.filter(|of| name.split_once('/') == Some((&of.namespace, &of.pod)));
+            let episodes = own.flat_map(|of| &of.figures.episodes);
+            let failed: u64 = episodes
+                .filter(|of| kind_of(of) == kind)
+                .map(|of| of.recent_failed)
+                .sum();
+            counted += failed;
+            // Each node has owners such as the kubelet under the same name, and one of them may have only events.
+            if failed == 0 {
+                let events = node.events.iter().filter(|of| of.pod.to_string() == name);
+                let alike = events.filter(|of| {
+                    matches!(&of.details, Details::ConnectFailure(call)
+                        if kind.strip_prefix("connects_") == json!(call.result).as_str())
+                });
+                uncounted += alike.map(|of| 1 + u64::from(of.omitted)).sum::<u64>();
+            }
+        }
         // A pod above `--max-pods` has only events, and so has a failure since the last reading.
-        (counted > 0 && sum > counted).then(|| format!("{name} has {sum} of {counted} {kind}"))
+        (counted > 0 && sum > counted + uncounted)
+            .then(|| format!("{name} has {sum} of {counted} {kind}"))
     };
     sums.into_iter().filter_map(flaw).collect()
 }

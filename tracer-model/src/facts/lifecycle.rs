@@ -50,9 +50,6 @@ pub struct PodLife {
     /// True if it cannot be scheduled, a container has failed or cannot start, or it has lost its readiness.
     #[serde(skip_serializing_if = "Not::not")]
     pub troubled: bool,
-    /// The TCP ports at which it listens. Only its own node reads them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub ports: Vec<u16>,
 }
 
 /// An address without a pod.

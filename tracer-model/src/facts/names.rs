@@ -9,7 +9,7 @@ use crate::event::{
     NoAddress, Start,
     question::{MASK, REDACTED},
 };
-use crate::time::Time;
+use crate::{past::Past, time::Time};
 
 /// The facts of the window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -150,6 +150,9 @@ pub struct MissingName {
     pub failed: u64,
     /// All since `since`.
     pub total: u64,
+    /// What the lookups of this name did before. Those that got an address are only sampled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub past: Option<Box<Past>>,
     /// True if the agent skipped answers, so that more lookups may have failed.
     pub is_incomplete: bool,
     /// The first one, RFC 3339, UTC.

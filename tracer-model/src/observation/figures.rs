@@ -30,12 +30,7 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
     }
     let duplicates = snapshot.node_facts.duplicate_addresses.iter();
     named.extend(duplicates.map(|of| format!("{}/{}", of.namespace, of.pod)));
-    // The flows of a pod show whether it needs a name that it cannot resolve.
-    let missing = snapshot.node_facts.names.missing.iter();
-    let of_replicas =
-        missing.filter(|of| of.found.as_ref().is_some_and(|of| of.replicas.is_some()));
-    named.extend(of_replicas.map(|of| of.pod.clone()));
-    // Clients on other nodes may wait for a pod that starts. Its flows show whether it answers its probes.
+    // Clients on other nodes may wait for a pod that starts.
     let is_starting = |of: &PodLife| of.ready.is_none() && of.deleted.is_none();
     let lives = &mut snapshot.node_facts.lifecycle.pods;
     if named.is_empty()
@@ -44,12 +39,6 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
     {
         lives.retain(|of| is_starting(of) || scope.only_pod() == Some(&of.pod));
     }
-    named.extend(
-        lives
-            .iter()
-            .filter(|of| is_starting(of) && !of.ports.is_empty())
-            .map(|of| of.pod.clone()),
-    );
     // The events of these failures may be lost.
     let flows = snapshot.flows.iter().flatten();
     let failing = flows.filter(|flow| flow.called().is_some() && flow.traffic.failed() > 0);

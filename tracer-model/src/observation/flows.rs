@@ -42,7 +42,10 @@ pub fn compared_flows<'a>(
     let needs_all = is_slowed
         || scope.is_specific() && (has_failures || !scope.asks_all_nodes())
         || (snapshot.node_facts.bad_paths.iter()).any(|of| of.loss.is_some());
-    move |flow| needs_all || is_of_subject(flow, scope)
+    let is_asked = scope.has_node(&snapshot.node);
+    move |flow| {
+        needs_all || is_of_subject(flow, scope) || is_asked && !flow.traffic.errors.is_empty()
+    }
 }
 
 fn is_of_subject(flow: &Flow, scope: &Scope) -> bool {
@@ -57,8 +60,10 @@ pub(super) fn keep(snapshot: &mut Snapshot, scope: &Scope, named: &HashSet<Strin
     }
     let is_compared = compared_flows(snapshot, scope);
     if let Some(flows) = &mut snapshot.flows {
-        // Error answers have no events here, and a client outside the cluster has no flow.
-        let has_failures = |of: &Flow| of.traffic.failed() > 0 || !of.traffic.errors.is_empty();
+        // Events may be lost, and a client outside the cluster has no flow.
+        let has_failures = |of: &Flow| {
+            of.traffic.counts().failed > 0 || of.past.as_ref().is_some_and(|past| past.hangs)
+        };
         flows.retain(|of| named.contains(&of.pod) || is_compared(of) || has_failures(of));
         flows.shrink_to_fit();
     }
@@ -115,6 +120,7 @@ pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
         address: Ipv4Addr::UNSPECIFIED.into(),
         port,
         last_owner: None,
+        past: None,
         containers: all.iter().flat_map(|of| of.containers.clone()).collect(),
         traffic: all.iter().map(|of| &of.traffic).sum(),
         ..all[0].clone()

@@ -92,7 +92,6 @@ impl Observation {
         observation.snapshot.had_calls =
             scope.has_all_tenants() && observation.snapshot.has_calls();
         if !scope.is_specific() {
-            observation.remove_protocol_errors();
             observation.snapshot.node_facts.destinations.clear();
         }
         thin::remove_unread(&mut observation);
@@ -249,8 +248,8 @@ impl Observation {
     }
 }
 
-/// Keeps at most so many rows of datagrams and of lookups, and only those of the subject. A question about the whole cluster gets
-/// only those of pods whose UDP sockets got errors.
+/// Keeps at most so many rows of datagrams and of lookups, and only those of the subject and of pods whose lookups fail. A question
+/// about the whole cluster also gets those of pods whose UDP sockets got errors.
 fn keep_peer_rows(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
     let is_node_asked = scope.node() == Some(&snapshot.node);
     let has_merged = |of: &Snapshot| {
@@ -259,9 +258,11 @@ fn keep_peer_rows(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
     };
     let datagrams = snapshot.datagrams.iter().flatten();
     let refused = datagrams.filter(|of| scope.has_node(&snapshot.node) && !of.errors.is_empty());
-    let refused: HashSet<String> = refused.map(|of| of.pod.clone()).collect();
+    let lookups = snapshot.lookups_by_server.iter().flatten();
+    let failed = lookups.filter(|of| of.failed > 0).map(|of| &of.pod);
+    let failing: HashSet<String> = refused.map(|of| &of.pod).chain(failed).cloned().collect();
     peer_rows::retain(snapshot, |pod| {
-        is_node_asked || scope.has_pod(pod) || refused.contains(pod)
+        is_node_asked || scope.has_pod(pod) || failing.contains(pod)
     });
     // The cuts of other pods' rows do not concern the subject.
     if !is_node_asked && !has_merged(snapshot) {

@@ -16,8 +16,8 @@ use crate::screen::export::{save, save_text};
 /// The part of a file's name that says what it is about, and when.
 fn name(overview: &Overview) -> String {
     // Without the fraction of the second, the message fits into 80 columns.
-    let time = Time::seconds(*overview.verdict.time);
-    format!("{}-{time}", overview.subject())
+    let time = Time::seconds(*overview.time);
+    format!("{}-{time}", overview.subject)
 }
 
 /// Writes a file for `--from`, and returns its path.
@@ -46,9 +46,12 @@ pub(super) fn screen(state: &Top, folder: &Path) -> io::Result<PathBuf> {
     let Some(overview) = state.overview() else {
         return Err(io::Error::other("there are no figures yet"));
     };
+    if let Some(metrics) = &overview.metrics {
+        return save(&metrics.json, &name(overview), folder);
+    }
     let mut value = json!({
-        "time": overview.verdict.time,
-        "window_seconds": overview.verdict.window_seconds,
+        "time": overview.time,
+        "window_seconds": overview.verdict.as_ref().map(|of| of.window_seconds),
         "verdict": overview.verdict,
         "events": state.visible_events().into_iter().map(event).collect::<Value>(),
     });

@@ -38,6 +38,8 @@ pub(super) enum Field {
     Since,
     /// A figure that only the view of one node has.
     Figure(Column),
+    /// A figure from metrics, by its place in the row's cells.
+    Metric(usize),
 }
 
 impl Field {
@@ -105,6 +107,12 @@ impl Field {
             Self::Pods => (b.pods.failed, b.pods.all).cmp(&(a.pods.failed, a.pods.all)),
             // The most recent failures are at the top.
             Self::Since => b.since.cmp(&a.since),
+            Self::Metric(at) => {
+                let figure = |of: &Entry| -> Option<f64> {
+                    of.cells.get(at)?.trim_start_matches('<').parse().ok()
+                };
+                falling(figure(a), figure(b))
+            }
             Self::Figure(column) => match (&a.figures, &b.figures) {
                 (Some(a), Some(b)) => column.compare(a, b),
                 (a, b) => b.is_some().cmp(&a.is_some()),

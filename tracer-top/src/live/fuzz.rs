@@ -1,8 +1,8 @@
-//! For fuzzing: draws every page with an agent's figures on a terminal in memory.
+//! For fuzzing: draws every page with an agent's figures or with metrics on a terminal in memory.
 
 use std::time::Duration;
 
-use ratatui::{Terminal, backend::TestBackend, crossterm::event::KeyCode};
+use ratatui::{Terminal, backend::TestBackend, buffer::Cell, crossterm::event::KeyCode};
 use tracer_diagnosis::evidence::Failure;
 use tracer_model::snapshot::Snapshot;
 
@@ -11,7 +11,11 @@ use super::{
     state::{Page, Top},
     update::Update,
 };
-use crate::{overview::List, plain::assert_drawn, screen::theme::Theme};
+use crate::{
+    overview::{List, Overview},
+    plain::assert_drawn,
+    screen::theme::Theme,
+};
 
 /// Panics if a page has a character that could control a terminal.
 pub fn agent(before: &Snapshot, after: &Snapshot, failures: &[Failure]) {
@@ -35,16 +39,32 @@ pub fn agent(before: &Snapshot, after: &Snapshot, failures: &[Failure]) {
     }
 }
 
-fn check(state: &Top) {
+/// The same for metrics. Returns the text of the nodes, of the first node, of its pods and of the first pod.
+pub fn metrics(overview: Overview) -> [String; 4] {
+    let (mut state, _) = Top::of_metrics(None, None);
+    state.update(Update::Overview(Box::new(overview), None));
+    std::array::from_fn(|_| {
+        let text = check(&state);
+        keys::press(&mut state, KeyCode::Enter);
+        text
+    })
+}
+
+/// Returns the text of the larger screen.
+fn check(state: &Top) -> String {
     let theme = Theme {
         color: true,
         unicode: true,
         old: false,
     };
-    for (width, height) in [(40, 10), (132, 50)] {
+    let [_, large] = [(40, 10), (132, 50)].map(|(width, height)| {
         let backend = TestBackend::new(width, height);
         let mut terminal = Terminal::new(backend).expect("memory is a terminal");
         let drawn = terminal.draw(|frame| draw::draw(frame, state, theme));
-        assert_drawn(drawn.expect("memory takes it").buffer);
-    }
+        let buffer = drawn.expect("memory takes it").buffer;
+        assert_drawn(buffer);
+        let cells = buffer.content().iter();
+        cells.map(Cell::symbol).collect::<String>()
+    });
+    large
 }

@@ -6,17 +6,23 @@ use ratatui::crossterm::event::KeyCode;
 
 use super::export;
 use super::field::Field;
-use super::state::{Page, Table, Top};
+use super::state::{Origin, Page, Table, Top};
 use crate::column::Column;
 use crate::overview::List;
 use crate::screen::keys::next_column;
 
 /// Handles a key; false if the view does not have it.
 pub(super) fn press(state: &mut Top, key: KeyCode) -> bool {
-    let orders = Field::orders(state.list, state.is_of_one_node());
+    let orders = state.orders();
     let (sort, is_reversed) = state.sort();
     let list_after = |by: usize| List::ALL[(state.list as usize + by) % List::ALL.len()];
     match key {
+        // Metrics have no findings, workloads, events or calls.
+        KeyCode::Char('1'..='4' | 'e' | 'c' | 'n' | 'R') | KeyCode::Tab | KeyCode::BackTab
+            if state.origin == Origin::Metrics =>
+        {
+            return false;
+        }
         KeyCode::Char(digit @ '1'..='4') => {
             state.switch_to(List::ALL[digit as usize - '1' as usize]);
         }
@@ -31,7 +37,7 @@ pub(super) fn press(state: &mut Top, key: KeyCode) -> bool {
         KeyCode::Esc | KeyCode::Backspace => back(state),
         KeyCode::Enter | KeyCode::Char('l') if state.page == Page::List => state.open(),
         KeyCode::Enter | KeyCode::Char('l')
-            if state.page == Page::Detail && state.list != List::Pods =>
+            if state.page == Page::Detail && state.list != List::Pods && !state.awaits_pods() =>
         {
             let opened = state.opened.take();
             state.switch_to(List::Pods);
@@ -58,6 +64,7 @@ pub(super) fn press(state: &mut Top, key: KeyCode) -> bool {
         }
         _ => return false,
     }
+    state.publish_open_node();
     true
 }
 

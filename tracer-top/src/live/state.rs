@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tracer_model::{snapshot::Pod, text::printable};
 
 use super::field::Field;
@@ -31,6 +32,8 @@ pub enum Origin {
     Cluster,
     /// A file.
     Recording,
+    /// The metrics of all nodes. The view has only the nodes, and the pods of the open one.
+    Metrics,
 }
 
 /// The page on the screen.
@@ -131,6 +134,8 @@ pub struct Top {
     pub(super) events_silent: Option<String>,
     /// Copy of the events from the moment when the user scrolled or froze them, so that they do not move.
     pub(super) held_events: Option<Log>,
+    /// The node of which a source of metrics must read the pods.
+    open_node: watch::Sender<Option<String>>,
 }
 
 impl Top {
@@ -145,6 +150,61 @@ impl Top {
             top.sort_mut().0 = Field::of(sort);
         }
         top
+    }
+
+    /// The state at the start for metrics, and a receiver of the open node's name. The nodes are sorted by the column `sort`,
+    /// of which the name is 0; without it, the worst is first. `node` is open at the start.
+    pub fn of_metrics(
+        sort: Option<usize>,
+        node: Option<&str>,
+    ) -> (Self, watch::Receiver<Option<String>>) {
+        let mut top = Self::new(Origin::Metrics, Column::Worst);
+        top.list = List::Nodes;
+        top.sort_mut().0 = match sort {
+            None => Field::Worst,
+            Some(0) => Field::Name,
+            Some(column) => Field::Metric(column - 1),
+        };
+        if let Some(node) = node {
+            let name = printable(node).into_owned();
+            top.selected = Some(name.clone());
+            top.opened = Some(Opened {
+                list: List::Nodes,
+                key: name.clone(),
+                name,
+            });
+            top.turn_to(Page::Detail);
+        }
+        top.publish_open_node();
+        let open = top.open_node.subscribe();
+        (top, open)
+    }
+
+    /// Reports to the source which node is open.
+    pub(super) fn publish_open_node(&self) {
+        let row = self.within.as_ref().or(self.opened.as_ref());
+        let node = row.filter(|of| of.list == List::Nodes);
+        let node = node.map(|of| of.name.clone());
+        if *self.open_node.borrow() != node {
+            self.open_node.send_replace(node);
+        }
+    }
+
+    /// True while the metrics on the screen lack the pods of the open node.
+    pub(super) fn awaits_pods(&self) -> bool {
+        let metrics = self.overview().and_then(|of| of.metrics.as_ref());
+        metrics.is_some_and(|of| of.pods_of != *self.open_node.borrow())
+    }
+
+    /// The orders of this list, each with its name.
+    pub(super) fn orders(&self) -> Vec<(Field, &'static str)> {
+        let Some(metrics) = self.overview().and_then(|of| of.metrics.as_ref()) else {
+            return Field::orders(self.list, self.is_of_one_node());
+        };
+        let titles = metrics.columns(self.list).iter().enumerate();
+        let figures = titles.map(|(at, title)| (Field::Metric(at), *title));
+        let common = [(Field::Worst, "worst"), (Field::Name, "name")];
+        common.into_iter().chain(figures).collect()
     }
 
     /// Names the cluster in the first line.
@@ -206,7 +266,7 @@ impl Top {
         self.trends.add_to(&mut overview);
         // The same figures are judged again after objects have been read.
         let latest = self.waiting.as_ref().or(self.shown.as_ref());
-        if latest.is_none_or(|of| of.overview.verdict.time != overview.verdict.time) {
+        if latest.is_none_or(|of| of.overview.time != overview.time) {
             self.age = Duration::ZERO;
         }
         let shown = Some(Shown {

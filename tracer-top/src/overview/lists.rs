@@ -14,6 +14,7 @@ use tracer_diagnosis::{
     verdict::finding::{Finding, Total, Weight},
     words::count,
 };
+use tracer_model::past::Counts;
 use tracer_model::{
     owner::OwnerRef,
     rule::Rule,
@@ -47,7 +48,16 @@ pub fn overview(verdict: Verdict, nodes: &[Node], mut figures: HashMap<String, R
         let first = pods.len();
         pods.extend(node.calls.pods.iter().map(|calls| {
             let hits = hits.get(&*calls.pod).map_or(&[][..], Vec::as_slice);
-            pod(all, node, calls, hits, figures.remove(&calls.pod))
+            let failing = verdict
+                .failing_rows
+                .get(&(node.name.to_owned(), calls.pod.clone()));
+            pod(
+                all,
+                node,
+                calls,
+                (hits, failing),
+                figures.remove(&calls.pod),
+            )
         }));
         of_nodes.push(of_node(&verdict, node, &pods[first..]));
     }
@@ -76,7 +86,10 @@ pub fn overview(verdict: Verdict, nodes: &[Node], mut figures: HashMap<String, R
         pods_omitted: omitted.sum(),
         notes: Vec::new(),
         events: Vec::new(),
-        verdict,
+        subject: verdict.subject.as_ref().unwrap_or(&verdict.node).clone(),
+        time: verdict.time,
+        verdict: Some(verdict),
+        metrics: None,
     }
 }
 
@@ -97,7 +110,6 @@ fn worst_first(a: &Entry, b: &Entry) -> Ordering {
 struct Hit {
     finding: usize,
     unresolved: u64,
-    requests: u64,
 }
 
 fn is_of_names(total: &Total) -> bool {
@@ -132,7 +144,6 @@ fn hits(findings: &[Finding]) -> HashMap<&str, Vec<Hit>> {
             hits.entry(pod).or_default().push(Hit {
                 finding: place,
                 unresolved: sum(is_of_names),
-                requests: sum(is_of_requests),
             });
         }
     }
@@ -140,7 +151,7 @@ fn hits(findings: &[Finding]) -> HashMap<&str, Vec<Hit>> {
 }
 
 /// The lookups and the TCP calls.
-fn shares(calls: Calls, unresolved: u64, failed_requests: u64) -> (Share, Share) {
+fn shares(calls: Calls, unresolved: u64, failing: Option<&Counts>) -> (Share, Share) {
     let counted = |failed: u32, all: u32| Share {
         failed: failed.into(),
         all: all.max(failed).into(),
@@ -150,27 +161,36 @@ fn shares(calls: Calls, unresolved: u64, failed_requests: u64) -> (Share, Share)
         all: unresolved,
     });
     let established = calls.connects.saturating_sub(calls.connects_failed);
-    let tcp = counted(calls.connects_failed, 0).plus(Share {
-        failed: failed_requests,
-        all: failed_requests.max(established.max(calls.requests).into()),
+    let all = calls
+        .connects_failed
+        .saturating_add(established.max(calls.requests));
+    let tcp = failing.map_or(counted(calls.connects_failed, all), |rows| Share {
+        failed: rows.failed,
+        all: rows.all(),
     });
     (lookups, tcp)
 }
 
-fn pod(all: &[Finding], node: &Node, calls: &PodCalls, hits: &[Hit], row: Option<Row>) -> Entry {
+/// `failing`: its TCP calls to the servers at which some fail.
+fn pod(
+    all: &[Finding],
+    node: &Node,
+    calls: &PodCalls,
+    (hits, failing): (&[Hit], Option<&Counts>),
+    row: Option<Row>,
+) -> Entry {
     // Each node has a `(host)/kubelet.service`, and a finding has only the sum of them.
     let is_on_each_node = !OwnerRef::of(&calls.pod).is_pod();
-    let (mut findings, mut unresolved, mut requests) = (Vec::new(), 0_u64, 0_u64);
+    let (mut findings, mut unresolved) = (Vec::new(), 0_u64);
     for hit in hits {
         let nodes = &all[hit.finding].nodes;
         let parts = if is_on_each_node { nodes.len() } else { 0 };
         if parts == 0 || nodes.iter().any(|of| of == node.name) {
             findings.push(hit.finding);
             unresolved = unresolved.saturating_add(hit.unresolved / parts.max(1) as u64);
-            requests = requests.saturating_add(hit.requests / parts.max(1) as u64);
         }
     }
-    let (lookups, tcp) = shares(calls.calls, unresolved, requests);
+    let (lookups, tcp) = shares(calls.calls, unresolved, failing);
     let mut rates = Rates::of(calls.calls);
     if rates.names.all == 0 && unresolved > 0 {
         // An older agent does not count the names.
@@ -256,7 +276,7 @@ fn sum<'a>(name: &str, pods: impl Iterator<Item = &'a Entry> + Clone) -> Entry {
 
 fn of_node(verdict: &Verdict, node: &Node, pods: &[Entry]) -> Entry {
     let mut entry = sum(&printable(node.name), pods.iter());
-    let (lookups, tcp) = shares(node.calls.omitted, 0, 0);
+    let (lookups, tcp) = shares(node.calls.omitted, 0, None);
     (entry.dns, entry.tcp) = (entry.dns.plus(lookups), entry.tcp.plus(tcp));
     entry.rates = entry.rates.plus(Rates::of(node.calls.omitted));
     entry.pods.all += u64::from(node.calls.pods_omitted);

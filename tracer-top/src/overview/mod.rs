@@ -2,6 +2,7 @@
 
 pub mod cluster;
 pub(crate) mod lists;
+pub mod metrics;
 pub mod saved;
 pub mod text;
 
@@ -16,7 +17,7 @@ use tracer_diagnosis::{
     evidence::Failure,
     verdict::finding::{Finding, Total, Weight},
 };
-use tracer_model::{owner::workload_by_name, snapshot::Table};
+use tracer_model::{owner::workload_by_name, snapshot::Table, time::Time};
 
 pub(crate) use crate::rates::{Rates, Share};
 use crate::table::Row;
@@ -62,16 +63,18 @@ impl Usage {
 
 /// How bad a row is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum State {
+pub enum State {
+    /// Nothing needs attention.
     #[default]
     Healthy,
     /// Calls are slow, few have failed, the fault is over, or the node does not answer.
     Troubled,
+    /// Calls fail now.
     Failing,
 }
 
 impl State {
-    pub fn of(finding: &Finding) -> Self {
+    pub(crate) fn of(finding: &Finding) -> Self {
         let is_slow = !finding.totals.is_empty() && finding.totals.iter().all(is_of_slow_calls);
         match finding.weight {
             Weight::Harmless => Self::Healthy,
@@ -120,6 +123,10 @@ pub(crate) struct Entry {
     pub trend: Vec<f64>,
     /// For a pod, if the view has the snapshots of its node.
     pub figures: Option<Box<Row>>,
+    /// From metrics: its figures, as the source has formatted them.
+    pub cells: Vec<String>,
+    /// From metrics: more lines for its page.
+    pub details: Vec<String>,
 }
 
 impl Entry {
@@ -164,7 +171,12 @@ pub(crate) struct Logged {
 pub struct Overview {
     /// True while the first evidence is still arriving, so that causes may change.
     pub is_loading: bool,
-    pub(crate) verdict: Verdict,
+    /// What was asked for.
+    pub(crate) subject: String,
+    pub(crate) time: Time,
+    /// An overview has either a verdict or metrics.
+    pub(crate) verdict: Option<Verdict>,
+    pub(crate) metrics: Option<metrics::Metrics>,
     /// In the order of [`List::ALL`], each with the worst first.
     pub(crate) lists: [Vec<Entry>; 4],
     /// The number of pods that have no row.
@@ -181,7 +193,8 @@ impl Overview {
     /// A number that changes when a finding begins or ends, or a node falls silent.
     pub fn signature(&self) -> u64 {
         let findings = self.list(List::Findings).iter().map(|of| &of.key);
-        let silent = self.verdict.nodes.iter().flat_map(|of| &of.unanswered);
+        let nodes = self.verdict.iter().flat_map(|of| &of.nodes);
+        let silent = nodes.flat_map(|of| &of.unanswered);
         let mut hasher = DefaultHasher::new();
         let names: BTreeSet<&String> = findings.chain(silent.map(|of| &of.node)).collect();
         names.hash(&mut hasher);
@@ -194,12 +207,8 @@ impl Overview {
 
     /// The row's worst finding.
     pub(crate) fn worst(&self, entry: &Entry) -> Option<&Finding> {
-        self.verdict.findings.get(*entry.findings.first()?)
-    }
-
-    /// What was asked for.
-    pub(crate) fn subject(&self) -> &str {
-        self.verdict.subject.as_ref().unwrap_or(&self.verdict.node)
+        let verdict = self.verdict.as_ref()?;
+        verdict.findings.get(*entry.findings.first()?)
     }
 }
 

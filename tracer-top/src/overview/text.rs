@@ -7,17 +7,21 @@ use super::{Entry, List, Overview};
 use crate::{grid::table, numbers::percent};
 
 /// One line about the subject, one for each gap in the figures and each doubt of the verdict, and two tables.
+/// Empty without a verdict.
 pub fn text(overview: &Overview) -> String {
+    let Some(verdict) = &overview.verdict else {
+        return String::new();
+    };
     let (findings, nodes) = (overview.list(List::Findings), overview.list(List::Nodes));
     let first = format!(
         "{}  {}  {}  FAILED% over {:.0}s",
-        overview.subject(),
-        overview.verdict.time,
+        overview.subject,
+        overview.time,
         counted(findings.len() as u64, "finding", "findings"),
-        overview.verdict.window_seconds,
+        verdict.window_seconds,
     );
     let mut out = String::new();
-    let remarks = overview.notes.iter().chain(&overview.verdict.doubts);
+    let remarks = overview.notes.iter().chain(&verdict.doubts);
     for line in [&first].into_iter().chain(remarks) {
         out += &printable(line);
         out.push('\n');
@@ -26,7 +30,7 @@ pub fn text(overview: &Overview) -> String {
     if !findings.is_empty() {
         let head = ["WORKLOAD", "PODS", "FAILED%", "CAUSE", "FINDING"];
         let row = |of: &Entry| {
-            let finding = &overview.verdict.findings[of.findings[0]];
+            let finding = &verdict.findings[of.findings[0]];
             let over = if finding.is_over { " (over)" } else { "" };
             vec![
                 or_dash(&of.name),

@@ -1,5 +1,7 @@
 //! The two HTTP services: metrics and health for the cluster, the API for people on the node.
 
+mod past;
+
 use std::{
     convert::Infallible,
     fs, io,
@@ -35,6 +37,7 @@ use tracer_collector::{
     },
     sys,
 };
+use tracer_diagnosis::calls::period;
 use tracer_model::{
     each::{LONGEST, Line},
     facts::{LookTarget, MOST_LOOKS},
@@ -49,7 +52,7 @@ use super::{
     token, watch,
 };
 use crate::{
-    client::{CALLS, LOOK, PAST_EVENTS, TRACE},
+    client::{CALLS, LOOK, PAST, PAST_EVENTS, TRACE},
     config::{Api, MetricsToken},
     history::{Asker, Observations},
 };
@@ -249,7 +252,7 @@ fn metrics_router(engine: Arc<Engine>, token: MetricsToken) -> Router {
 }
 
 /// `/api/v1/snapshot`, `/api/v1/events`, `/api/v1/findings`, `/api/v1/observations`, `/api/v1/report`, `/api/v1/watch`,
-/// `/api/v1/trace`, `/api/v1/look`, `/api/v1/calls`.
+/// `/api/v1/trace`, `/api/v1/look`, `/api/v1/calls`, `/api/v1/past`.
 fn api_router(engine: Arc<Engine>, history: Asker, observations: Arc<Observations>) -> Router {
     // One report at a time, because each copies the events.
     let reports = Service::new(engine.clone(), 1);
@@ -262,6 +265,7 @@ fn api_router(engine: Arc<Engine>, history: Asker, observations: Arc<Observation
             only(get(past_observations)).with_state(reports.clone()),
         )
         .route(report::PATH, only(get(report)).with_state(reports.clone()))
+        .route(PAST, only(get(past_calls)).with_state(reports.clone()))
         .route(watch::PATH, only(get(watch)).with_state(reports))
         .route(
             LOOK,
@@ -389,6 +393,22 @@ async fn report(
     });
     match made.await {
         Ok(text) => text.into_response(),
+        Err(error) => failed(&error),
+    }
+}
+
+async fn past_calls(State(service): State<Service>, RawQuery(query): RawQuery) -> Response {
+    let query = query.unwrap_or_default();
+    let pairs = url::form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "word");
+    let question = period::Question::of(pairs.map(|(_, word)| word));
+    let now = std::time::SystemTime::now();
+    let (range, question) = match question.and_then(|of| Ok((of.when.range(now)?, of))) {
+        Ok(asked) => asked,
+        Err(error) => return refused(&error),
+    };
+    let made = service.make(move |engine| past::answer(engine, &question, range));
+    match made.await {
+        Ok(answer) => Json(answer).into_response(),
         Err(error) => failed(&error),
     }
 }

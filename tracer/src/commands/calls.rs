@@ -3,14 +3,17 @@
 use anyhow::{Result, bail};
 use tracer_diagnosis::{
     Answers,
-    calls::text,
+    calls::{period, text},
     query::{
         node_recording,
         saved::{self, Evidence},
     },
 };
-use tracer_model::{question::PodName, recording::Recording, text::plain_json};
+use tracer_model::{
+    directory::Directory, nodes::Nodes, question::PodName, recording::Recording, text::plain_json,
+};
 use tracer_top::answer::fitted;
+use url::form_urlencoded::Serializer;
 
 use super::{
     each,
@@ -18,12 +21,15 @@ use super::{
     look,
 };
 use crate::{
-    client::Client,
-    config::{CallsConfig, CallsOutput},
+    client::{Client, PAST},
+    config::{AgentAddr, CallsConfig, CallsOutput},
 };
 
 /// Returns what to print.
 pub async fn run(config: &CallsConfig) -> Result<String> {
+    if let Some(period) = &config.period {
+        return of_period(config, period).await;
+    }
     let (pod, to) = (config.pod.as_ref(), config.to.as_ref());
     let mut late = None;
     let answers = if config.from.is_empty() {
@@ -60,6 +66,40 @@ pub async fn run(config: &CallsConfig) -> Result<String> {
         CallsOutput::Text => fitted(|| text::text(&view)),
         CallsOutput::Wide => fitted(|| text::wide(&view)),
         CallsOutput::Json => plain_json(serde_json::to_string_pretty(&view)? + "\n"),
+    })
+}
+
+/// The agent's answer to the words of a [`period::Question`].
+pub async fn past(agent: AgentAddr, words: &[String]) -> Result<period::Answer> {
+    let query = Serializer::new(String::new())
+        .extend_pairs(words.iter().map(|word| ("word", word)))
+        .finish();
+    let client = Client::new(agent).with_patience(PATIENCE);
+    match client.get_json(&format!("{PAST}?{query}")).await {
+        Err(error) if error.is_not_found() => bail!("the agent is too old to keep past calls"),
+        answer => Ok(answer?),
+    }
+}
+
+async fn of_period(config: &CallsConfig, when: &str) -> Result<String> {
+    let pod = config.pod.as_ref();
+    let pod = pod.map(|pod| format!("{}/{}", pod.namespace, pod.name));
+    let word = (pod.as_ref()).map_or_else(|| "all".to_owned(), |pod| format!("pod={pod}"));
+    let answer = past(config.agent.clone(), &[when.to_owned(), word]).await?;
+    let subject = match &pod {
+        Some(pod) => format!("pod {pod} on node {}", answer.node),
+        None => format!("node {}", answer.node),
+    };
+    let view = period::View::of(
+        &period::title(&subject, pod.as_deref()),
+        &[answer],
+        &Nodes::default(),
+        config.to.as_ref(),
+        &Directory::default(),
+    )?;
+    Ok(match config.output {
+        CallsOutput::Json => plain_json(serde_json::to_string_pretty(&view)? + "\n"),
+        output => fitted(|| view.text(output == CallsOutput::Wide)),
     })
 }
 

@@ -59,7 +59,11 @@ mod tests {
                 let variable = format!("TRACER_{}", flag.to_uppercase().replace('-', "_"));
                 let env = arg.get_env().map(|e| e.to_string_lossy().into_owned());
                 // A released `TRACER_FROM` for `why` must not turn `top` into the view of a file.
-                let has_one = (command.get_name(), flag) != ("top", "from");
+                // Nor must `TRACER_SINCE` or `TRACER_AT` turn `calls` into a view of the past.
+                let has_one = !matches!(
+                    (command.get_name(), flag),
+                    ("top", "from") | ("calls", "since" | "at")
+                );
                 assert_eq!(env, has_one.then_some(variable), "--{flag}");
             }
         }

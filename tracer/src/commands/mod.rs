@@ -86,7 +86,7 @@ fn run(cli: Cli) -> Result<ExitCode> {
             runtime()?.block_on(events::run(EventsConfig::new(&args, &file)))?;
         }
         Command::Why(args) => {
-            runtime()?.block_on(why::run(WhyConfig::new(&args, &file)?))?;
+            return runtime()?.block_on(why::run(WhyConfig::new(&args, &file)?));
         }
         Command::Calls(args) => {
             let config = CallsConfig::new(&args, &file)?;
@@ -122,6 +122,10 @@ fn run(cli: Cli) -> Result<ExitCode> {
         Command::Each(args) => {
             let agent = args.agent.agent(&file);
             runtime()?.block_on(each::relay(&agent, args.subjects, args.duration.0))?;
+        }
+        Command::Past { words, agent } => {
+            let answer = runtime()?.block_on(calls::past(agent.agent(&file), &words))?;
+            print((serde_json::to_string(&answer)? + "\n").as_bytes())?;
         }
         Command::Doctor(args) => {
             let (text, code) = doctor::run(&args, &file, &runtime()?)?;

@@ -7,11 +7,14 @@ mod evidence;
 mod outbreaks;
 mod trace;
 
+use std::{process::ExitCode, time::Duration};
+
 use anyhow::Result;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tracer_diagnosis::{
     Verdict,
+    calls::gate,
     complaint::log::Log,
     query::{node_recording, saved::Evidence},
     render::text,
@@ -28,7 +31,7 @@ use crate::{
 };
 
 /// Asks and prints.
-pub async fn run(mut config: WhyConfig) -> Result<()> {
+pub async fn run(mut config: WhyConfig) -> Result<ExitCode> {
     // Before the signals are caught, so that Ctrl-C ends a read that blocks.
     let log = config
         .error
@@ -44,16 +47,30 @@ pub async fn run(mut config: WhyConfig) -> Result<()> {
     }
     let mut signals = Signals::new()?;
     let output = Output::stdout()?;
+    let code = |stops: bool| ExitCode::from(if stops { gate::EXIT_CODE } else { 0 });
+    let mut stops = false;
     let text = tokio::select! {
-        text = answer(&config, saved) => text?,
-        () = signals.recv() => return Ok(()),
+        text = answer(&config, saved, &mut stops) => text?,
+        // A script must not take the missing answer for a good one.
+        () = signals.recv() => return Ok(code(config.fail_on.is_some())),
     };
     output.write(text).await;
-    output.finish_or_signal(false, &mut signals).await
+    output.finish_or_signal(false, &mut signals).await?;
+    Ok(code(stops))
 }
 
-async fn answer(config: &WhyConfig, saved: Option<Evidence>) -> Result<String> {
+/// Returns what to print, and sets `stops` if the answer does not pass `--fail-on`.
+async fn answer(config: &WhyConfig, saved: Option<Evidence>, stops: &mut bool) -> Result<String> {
+    let gate = config.fail_on;
     if let Some(saved) = saved {
+        if let Some(gate) = gate {
+            let (complaint, pod) = (&config.complaint, config.pod.as_ref());
+            *stops = match &saved {
+                Evidence::Past(timelines) => gate.stops_timeline(&timelines.json())?,
+                Evidence::Node(of) => gate.stops(&complaint.verdict_on_node(of, pod)?),
+                Evidence::Nodes(answers) => gate.stops(&complaint.verdict(answers)?),
+            };
+        }
         return of_files(config, &saved);
     }
     if let (WhyTime::Since(span), Some(cluster)) = (config.time, &config.cluster) {
@@ -66,11 +83,21 @@ async fn answer(config: &WhyConfig, saved: Option<Evidence>) -> Result<String> {
     match config.time {
         WhyTime::Now => {
             let verdict = evidence::verdict(config).await?;
+            *stops = gate.is_some_and(|gate| gate.stops(&verdict));
             verdict_text(&verdict, config.output)
         }
         WhyTime::Since(span) => {
             let history = evidence::history(config).await?;
             let (from, complaint) = (history.now - span, evidence::past_complaint(config).await);
+            if let Some(gate) = gate {
+                let untraced = WhyConfig {
+                    trace: Some(Duration::ZERO),
+                    ..config.clone()
+                };
+                let present = Box::pin(evidence::verdict(&untraced)).await.ok();
+                *stops = gate.stops_history(&history.between([from, history.now]), from)
+                    || gate.stops_since(present.as_ref(), from);
+            }
             if config.output == WhyOutput::Json {
                 let observations = evidence::observations(config, span).await;
                 return json(&since::json(&history, from, observations, &complaint));
@@ -82,7 +109,8 @@ async fn answer(config: &WhyConfig, saved: Option<Evidence>) -> Result<String> {
         }
         WhyTime::At(at) => {
             let history = evidence::history(config).await?;
-            let range = at.range(history.now)?;
+            let range = (at.range(history.now)).map_err(|why| UsageError(format!("at: {why}")))?;
+            *stops = gate.is_some_and(|gate| gate.stops_history(&history.between(range), range[0]));
             match config.output {
                 WhyOutput::Json => json(&history.between(range)),
                 _ => Ok(shown(&moment::page(&history, range), config.output)),

@@ -139,6 +139,16 @@ pub enum Command {
     /// Follow this node's single calls until standard input ends, for `kubectl tracer calls --each --for`
     #[command(hide = true)]
     Each(EachArgs),
+    /// Print this node's calls of a period, for `kubectl tracer calls --since`
+    #[command(hide = true)]
+    Past {
+        /// The period and the subject, such as since=5m namespace=shop
+        #[arg(value_name = "WORD", required = true)]
+        words: Vec<String>,
+        /// The agent.
+        #[command(flatten)]
+        agent: PollArgs,
+    },
     /// Print the completion script for a shell
     #[command(hide = true)]
     Completions {
@@ -223,6 +233,14 @@ pub struct TraceArgs {
         value_delimiter = ','
     )]
     pub ignore_name: Vec<super::NamePattern>,
+    /// Peer or name whose failures are expected: `IP[:PORT]`, CIDR, :PORT, `svc/NS/NAME[:PORT]`, or a DNS name with * (repeatable, up to 64)
+    #[arg(
+        long,
+        value_name = "ENTRY",
+        env = "TRACER_EXPECT",
+        value_delimiter = ','
+    )]
+    pub expect: Vec<super::ExpectedPeer>,
     /// Time range of the failure ratios, in whole seconds up to 1h [default: 60s]
     #[arg(long, value_name = "DURATION", env = "TRACER_WINDOW")]
     pub window: Option<Window>,
@@ -517,6 +535,9 @@ pub struct WhyArgs {
     /// Print what was wrong at this time, such as 13:35 or 2026-12-21T13:35 (UTC)
     #[arg(long, value_name = "TIME", env = "TRACER_AT")]
     pub at: Option<At>,
+    /// Exit with 3 if the state is this or worse, is unknown, or the answer is incomplete: warning, fails or sick
+    #[arg(long, value_name = "STATE", env = "TRACER_FAIL_ON")]
+    pub fail_on: Option<tracer_diagnosis::calls::gate::Gate>,
     /// Wait this long for lost packets, to try a call by hand; up to 5m, and 0 never traces [default: 10s if calls are being lost]
     #[arg(long, value_name = "DURATION", env = "TRACER_TRACE")]
     pub trace: Option<TraceTime>,

@@ -1,9 +1,16 @@
 //! Configuration of `tracer calls`.
 
-use std::{collections::HashSet, path::PathBuf, time::Duration};
+use std::{
+    collections::HashSet,
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use clap::{Args, ValueEnum, builder::BoolishValueParser};
-use tracer_diagnosis::calls::to::To;
+use tracer_diagnosis::calls::{
+    at::When,
+    to::{Host, To},
+};
 use tracer_model::{
     each::LONGEST,
     question::{PodName, Span},
@@ -20,6 +27,12 @@ pub struct CallsArgs {
     /// Only the calls with this other end: svc/NAME or another object, a name, an address or a range, each with an optional :PORT, or :PORT alone
     #[arg(long, value_name = "PEER", env = "TRACER_TO")]
     pub to: Option<To>,
+    /// Sum the calls of this period, up to a day: a duration such as 2h, or its start such as 13:35 (UTC)
+    #[arg(long, value_name = "TIME", conflicts_with = "at")]
+    pub since: Option<String>,
+    /// Sum the calls of this minute, such as 13:35 (UTC); before the last hour, those of its hour
+    #[arg(long, value_name = "TIME")]
+    pub at: Option<String>,
     /// List single connections and lookups in order of time: those that have an event, or with --for all
     #[arg(
         long,
@@ -71,6 +84,8 @@ pub struct CallsConfig {
     pub pod: Option<PodName>,
     /// The other end.
     pub to: Option<To>,
+    /// The word of a [`When`], if the past is asked for.
+    pub period: Option<String>,
     /// List single calls.
     pub each: bool,
     /// How long to follow them.
@@ -88,7 +103,9 @@ impl CallsConfig {
         };
         let agent = args.agent.as_ref().or(file.agent.as_ref());
         let from = super::why::from(&args.from, &args.flags, file)?;
-        let each = args.each.or(file.each) == Some(true);
+        let to = args.to.clone().or(file.to.clone());
+        let period = period(args, to.as_ref())?;
+        let each = args.each.or(file.each) == Some(true) && period.is_none();
         let duration = args.duration.or(file.r#for).map(|time| time.0);
         let can_follow = each && from.is_empty();
         // In the environment or the file, it may be meant for `tracer events`.
@@ -113,8 +130,30 @@ impl CallsConfig {
             each,
             duration,
             pod: args.pod.clone(),
-            to: args.to.clone().or(file.to.clone()),
+            to,
+            period,
             output: args.output.unwrap_or(output),
         })
     }
+}
+
+/// The environment and the file set `since` and `at` for other commands, so only the flags count here.
+fn period(args: &CallsArgs, to: Option<&To>) -> Result<Option<String>, UsageError> {
+    let since = args.since.as_ref().map(|time| format!("since={time}"));
+    let Some(word) = since.or(args.at.as_ref().map(|time| format!("at={time}"))) else {
+        return Ok(None);
+    };
+    let when = word.parse::<When>().map_err(UsageError)?;
+    when.range(SystemTime::now()).map_err(UsageError)?;
+    if args.each == Some(true) && args.flags.contains("each") {
+        return Err(UsageError(
+            "each: the past has only sums; leave out --since and --at".into(),
+        ));
+    }
+    if to.is_some_and(|to| !matches!(to.host, Host::Any | Host::Range(_))) {
+        return Err(UsageError(
+            "to: a node's past has no names; use an address, a range or :PORT".into(),
+        ));
+    }
+    Ok(Some(word))
 }

@@ -88,11 +88,6 @@ impl NodeColumn {
         (Self::Table, "table%"),
         (Self::Names, "name%"),
     ];
-
-    /// The name in the table's header.
-    pub fn name(self) -> &'static str {
-        Self::ALL.iter().find(|c| c.0 == self).map_or("", |c| c.1)
-    }
 }
 
 impl FromStr for NodeColumn {

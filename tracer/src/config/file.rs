@@ -64,8 +64,10 @@ pub struct File {
     pub(super) protocol_headers: Option<ProtocolHeaders>,
     #[serde(deserialize_with = "text")]
     pub(super) drop_reasons: Option<DropReasons>,
-    #[serde(deserialize_with = "patterns")]
+    #[serde(deserialize_with = "texts")]
     pub(super) ignore_name: Vec<super::NamePattern>,
+    #[serde(deserialize_with = "texts")]
+    pub(super) expect: Vec<super::ExpectedPeer>,
     pub(super) redact: Option<bool>,
     pub(super) redact_names: Option<bool>,
     #[serde(deserialize_with = "text")]
@@ -113,6 +115,8 @@ pub struct File {
     pub(super) since: Option<Span>,
     #[serde(deserialize_with = "text")]
     pub(super) at: Option<At>,
+    #[serde(deserialize_with = "text")]
+    pub(super) fail_on: Option<tracer_diagnosis::calls::gate::Gate>,
     pub(super) from: Option<PathBuf>,
     #[serde(deserialize_with = "text")]
     pub(super) to: Option<tracer_diagnosis::calls::to::To>,
@@ -322,11 +326,13 @@ fn one_or_more_texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<S
     })
 }
 
-fn patterns<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Vec<super::NamePattern>, D::Error> {
+fn texts<'de, D, T>(deserializer: D) -> Result<Vec<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: FromStr<Err = String>,
+{
     let texts = one_or_more_texts(deserializer)?;
-    let parse = |text: &Secret| text.0.parse().map_err(serde::de::Error::custom);
+    let parse = |text: &Secret| text.0.parse::<T>().map_err(serde::de::Error::custom);
     texts.iter().map(parse).collect()
 }
 

@@ -12,7 +12,7 @@ Examples:
 
 A flag can also be set by the environment variable in its help, or by a key of the same name in the --config file. A flag \
 overrides the variable, which overrides the file.
-Exit codes: 0 success, 1 failure at run time, 2 wrong usage or configuration.";
+Exit codes: 0 success, 1 failure at run time, 2 wrong usage or configuration, 3 the state of why --fail-on.";
 
 /// The end of `tracer agent --help`.
 pub const OF_AGENT: &str = "\
@@ -33,6 +33,7 @@ pub const OF_CALLS: &str = "\
 Examples:
   tracer calls shop/cart             what a pod calls, and who calls it
   tracer calls --to 10.0.0.0/8:5432  the calls of this node's pods and processes to some servers
+  tracer calls shop/cart --since 2h  the calls of its workload in the last two hours
   tracer calls --each --for 30s      each connection and lookup of the next 30 s
   tracer calls --from n1.recording   read saved evidence";
 
@@ -51,7 +52,7 @@ pub fn group(flag: Arg) -> Arg {
         "node" | "pods" | "cri-endpoint" | "shared-kernel" | "max-pods" => "Node and pods",
         "dns-port" | "dns-timeout" | "dns-slow" | "ignore-name" | "redact-names" => "DNS",
         "collect" | "silent-port" | "silent-after" | "protocol-headers" | "drop-reasons"
-        | "tracing" => "TCP and dropped packets",
+        | "tracing" | "expect" => "TCP and dropped packets",
         _ => return flag,
     };
     flag.help_heading(heading)

@@ -3,7 +3,6 @@
 
 mod agent_addr;
 pub mod args;
-mod at;
 mod calls;
 mod columns;
 mod file;
@@ -23,7 +22,6 @@ use std::time::Duration;
 use tracer_model::{event::Kind, question::PodName};
 
 pub use agent_addr::AgentAddr;
-pub use at::At;
 pub use calls::{CallsArgs, CallsConfig, CallsOutput};
 pub use columns::{Column, NodeColumn, Sort};
 pub use file::File;
@@ -31,8 +29,10 @@ pub(crate) use prometheus::read_token;
 pub use prometheus::{Access, ClusterConfig, Range, Secret, Timeout};
 pub use record::RecordConfig;
 pub use tracer_collector::settings::{
-    Collect, CriEndpoint, DropReasons, NamePattern, PodSeries, Pods, Settings, UsageError,
+    Collect, CriEndpoint, DropReasons, ExpectedPeer, NamePattern, PodSeries, Pods, Settings,
+    UsageError,
 };
+pub use tracer_diagnosis::calls::at::At;
 pub use values::{
     Api, Color, DEFAULT_SOCKET, DaemonSetName, DnsTimeout, Interval, LogFormat, LogLevel,
     MetricsToken, NodeName, OutputFormat, ProtocolHeaders, SharedKernel, SilentAfter, StateDir,
@@ -176,6 +176,7 @@ fn collector(args: &TraceArgs, file: &File) -> Result<Settings, UsageError> {
             &args.ignore_name
         }
         .clone(),
+        expected: expected(&args.expect, &file.expect)?,
         redact_names: args.redact_names.or(file.redact_names).unwrap_or_default(),
         dns_timeout: (args.dns_timeout.or(file.dns_timeout))
             .map_or(default.dns_timeout, |time| time.0),
@@ -262,6 +263,18 @@ fn ports(flag: &str, given: [&Vec<u16>; 2], default: &[u16]) -> Result<Vec<u16>,
         }
     }
     Ok(ports)
+}
+
+fn expected(
+    flags: &[ExpectedPeer],
+    file: &[ExpectedPeer],
+) -> Result<Vec<ExpectedPeer>, UsageError> {
+    let all = if flags.is_empty() { file } else { flags };
+    let most = ExpectedPeer::MOST;
+    if all.len() > most {
+        return Err(UsageError(format!("--expect: at most {most} entries")));
+    }
+    Ok(all.to_vec())
 }
 
 fn max_pods(pods: usize) -> Result<usize, UsageError> {

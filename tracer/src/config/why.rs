@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use tracer_diagnosis::complaint::Complaint;
+use tracer_diagnosis::{calls::gate::Gate, complaint::Complaint};
 use tracer_model::question::PodName;
 
 use super::args::WhyArgs;
@@ -30,6 +30,8 @@ pub struct WhyConfig {
     pub complaint: Complaint,
     /// The time to explain.
     pub time: WhyTime,
+    /// The state that gives an exit code of its own.
+    pub fail_on: Option<Gate>,
     /// How long to wait for lost packets, if the user has set that.
     pub trace: Option<Duration>,
     /// Most bytes of past observations in a timeline for programs.
@@ -132,6 +134,12 @@ impl WhyConfig {
             ));
         }
         let cluster = cluster(args, file, time)?;
+        let fail_on = args.fail_on.or(file.fail_on);
+        if fail_on.is_some() && cluster.is_some() {
+            return Err(UsageError(
+                "fail-on: the timeline of Prometheus has no state; ask the agents".into(),
+            ));
+        }
         // The environment and the file set `to` for `tracer calls`, so only the flag counts here.
         let to = args.to.clone().filter(|_| args.flags.contains("to"));
         let complaint = Complaint {
@@ -153,6 +161,7 @@ impl WhyConfig {
             error,
             complaint,
             time,
+            fail_on,
             observations: args.observations.or(file.observations).unwrap_or_default(),
             output,
         })

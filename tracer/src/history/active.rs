@@ -25,7 +25,7 @@ use super::{
     batches::Batch,
     clock::{Clock, Moment},
     lineage::{Lineage, Predecessor},
-    observed::{Excused, Observed},
+    observed::Observed,
     overlap::{self, PreviousFinding},
     record::Record,
     totals::{self, Count},
@@ -127,9 +127,6 @@ pub struct ActiveFinding {
     /// The number and the headline of the other finding that explains the same failures.
     #[serde(skip)]
     pub merged_into: Option<(u64, String)>,
-    /// True while its calls go on failing, but may be harmless.
-    #[serde(skip)]
-    is_excused: bool,
     /// What the rule found last; `None` if this agent has not seen it yet.
     #[serde(skip)]
     pub observed: Option<Observed>,
@@ -424,21 +421,13 @@ impl ActiveFinding {
         self.seen != now && is_calm(self.failed) && self.resumed.is_none_or(is_calm)
     }
 
-    /// Notes whether this look has missed it only because its later failures are excused.
-    pub fn note_excused(&mut self, now: Moment, clock: &Clock, excused: &Excused) {
-        let last = self.calls.iter().filter_map(|of| excused.get(of)).max();
-        let last = last.and_then(|at| clock.moment(now, *at));
-        // A counter has the time of the same failure in whole seconds.
-        self.is_excused =
-            self.seen != now && last.is_some_and(|at| at.since(self.failed).as_secs() > 0);
-    }
-
     /// True if it is gone before it was recorded, and later evidence has explained it. For failed connects without a known
     /// cause that is always so, because failures stay for the whole window.
     pub fn was_premature(&self, now: Moment) -> bool {
         self.recorded.is_none()
             && self.seen != now
-            && (self.is_excused || self.cause == UNKNOWN.name && self.rule == Rule::ConnectsFail)
+            && self.cause == UNKNOWN.name
+            && self.rule == Rule::ConnectsFail
     }
 }
 

@@ -9,10 +9,11 @@ use tracer_diagnosis::{
         diagnoses::{Diagnoses, Seen},
         explanation::Blame,
     },
-    evidence::Evidence,
+    evidence::{Evidence, refusals::was_ending},
+    link::standing::Standing,
     symptoms::{Symptom, What},
 };
-use tracer_model::event::FailureKind;
+use tracer_model::{event::FailureKind, owner::OwnerRef};
 
 /// Assesses the failures of the window. `peer_name` returns the label `peer` of an address.
 pub fn assess(
@@ -27,7 +28,15 @@ pub fn assess(
         let Some(kind) = kind_of(symptom).filter(|_| symptom.failed > 0) else {
             continue;
         };
-        let is_harmless = matches!(cause.blame, Blame::Harmless | Blame::Undecided);
+        let is_harmless = match Standing::of(evidence, symptom, cause) {
+            _ if cause.blame >= Blame::Node => false,
+            Standing::Expected(_) | Standing::PodStarts => true,
+            Standing::PodEnds => stopped_with_pod(evidence, symptom),
+            Standing::Noted => {
+                cause.blame <= Blame::Nobody || kind != Kind::Dns && is_usual(evidence, symptom)
+            }
+            Standing::Fails(_) => false,
+        };
         let tally = Tally {
             harmless: if is_harmless { symptom.failed } else { 0 },
             all: symptom.failed,
@@ -53,6 +62,24 @@ pub fn assess(
         assessment.peers.entry(peer).or_insert(start).add(tally);
     }
     assessment
+}
+
+/// True if the calls failed only while their server ended. The alert about dead endpoints has its own time limit, so the
+/// allowance must not delay it. The node probes a pod until it is gone.
+fn stopped_with_pod(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let is_of_node = symptom.pod.is_some_and(|pod| OwnerRef::of(pod).is_host());
+    let last = symptom.events.last();
+    (symptom.dead.is_none() || is_of_node)
+        && last.is_some_and(|of| was_ending(&evidence.counters, of))
+}
+
+/// True if such calls had failed before the window too, without a rise. A missing past makes no failure harmless.
+fn is_usual(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let counters = &evidence.counters;
+    symptom.past.is_some_and(|past| {
+        let is_old = counters.age(past.all.since) > counters.snapshot.window_seconds;
+        is_old && past.all.counts.failed / 2 >= symptom.failed
+    })
 }
 
 /// The counter by peer that includes these failures, if one does.

@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 
 use tracer_diagnosis::{
-    causes::{diagnoses::Seen, explanation::Blame},
+    cause_id::Trait,
+    causes::{
+        diagnoses::Seen,
+        explanation::{Blame, Object},
+    },
     evidence::Evidence,
     evidence::hop::Hop,
     link::fault::Fault,
@@ -31,10 +35,15 @@ fn of_symptom<'a>(evidence: &Evidence, Seen { symptom, cause, .. }: &Seen<'a>) -
             .and_then(|of| of.last_owner.as_deref())
             .or_else(|| symptom.events.last()?.last_owner.as_deref())
     };
+    // A trace shows the pod behind a Service, even if no call has failed.
+    let traced = || match cause.objects.first() {
+        Some(Object::Name(pod)) if cause.id.has(Trait::Traced) => Some(*pod),
+        _ => None,
+    };
     match cause.hop {
         _ if cause.blame == Blame::Table => None,
         Some(Hop::ClientPod) => dropping.or(symptom.pod.filter(|_| is_client_here)),
-        Some(Hop::ServerPod) => server.or(dropping).or_else(deleted),
+        Some(Hop::ServerPod) => server.or(dropping).or_else(deleted).or_else(traced),
         Some(Hop::ServerNode | Hop::Service) => server.or(dropping),
         _ => symptom.called_pod().filter(|_| !is_client_here),
     }

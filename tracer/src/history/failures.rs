@@ -23,7 +23,7 @@ impl Failures {
     /// Follows the events. `window`: the time range of the rules.
     pub fn new(events: Follower, window: Duration) -> Self {
         Self {
-            events: events.without_protocol_errors(),
+            events,
             noticed: None,
             window,
         }

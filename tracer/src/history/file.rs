@@ -24,10 +24,18 @@ pub fn in_folder(folder: &Path) -> PathBuf {
     folder.join(NAME)
 }
 
+/// The file with the past of the calls that belongs to a history file.
+pub fn past(history: &Path) -> PathBuf {
+    beside(history, ".past")
+}
+
 /// Deletes what tracer has written in the folder of `--history-dir`, and the folder if it is empty then.
 pub fn delete(folder: &Path) -> Result<()> {
-    for end in ["", NEW, UNREADABLE] {
-        let path = beside(&folder.join(NAME), end);
+    let files = [past(&folder.join(NAME)), folder.join(NAME)];
+    for path in files
+        .iter()
+        .flat_map(|file| ["", NEW, UNREADABLE].map(|end| beside(file, end)))
+    {
         remove(&path).with_context(|| format!("cannot delete {}", path.display()))?;
     }
     let _ = fs::remove_dir(folder);

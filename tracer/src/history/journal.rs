@@ -19,7 +19,7 @@ use super::{
     archive::Archive,
     clock::{Clock, Moment},
     labels, log,
-    observed::{Excused, Observed},
+    observed::Observed,
     record::Record,
     saved::{self, Head},
     store::SavedHistory,
@@ -184,7 +184,7 @@ impl History {
     }
 
     /// Records what is new. True if there is a new entry.
-    pub fn update(&self, observed: Vec<Observed>, excused: &Excused) -> bool {
+    pub fn update(&self, observed: Vec<Observed>) -> bool {
         let mut state = self.state();
         let now = state.clock.now();
         let State {
@@ -193,7 +193,7 @@ impl History {
             archive,
             ..
         } = &mut *state;
-        let records = tracker.update(now, clock, observed, excused);
+        let records = tracker.update(now, clock, observed);
         for record in &records {
             archive.push(record.clone());
         }

@@ -1,10 +1,6 @@
 //! A finding as it is at one moment.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    time::SystemTime,
-};
+use std::{collections::BTreeSet, net::SocketAddr, time::SystemTime};
 
 use serde_json::{Map, Value};
 use tracer_diagnosis::notice::PodNotice;
@@ -111,6 +107,3 @@ pub struct Total {
     /// How often.
     pub failed: u64,
 }
-
-/// The calls that still fail but may be harmless, such as redials within their time limit. Each has its last failure.
-pub type Excused = BTreeMap<FailingCalls, SystemTime>;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tracer_diagnosis::{
-    causes::{diagnoses::Diagnoses, explanation::Blame},
+    causes::diagnoses::Diagnoses,
     evidence::Evidence,
     link::fault::{Fault, Scale, Weight, failing_calls, faults},
     notice, render,
@@ -27,7 +27,7 @@ use super::{
     blamed,
     lineage::{Subjects, Uids},
     names::Names,
-    observed::{DeadCalls, Excused, Observed, Total},
+    observed::{DeadCalls, Observed, Total},
     ties, witnesses,
 };
 
@@ -120,18 +120,7 @@ impl Observer {
     }
 }
 
-/// The calls that are in no finding for now, although they still fail.
-pub fn excused(evidence: &Evidence, diagnoses: &Diagnoses) -> Excused {
-    let undecided = diagnoses
-        .all()
-        .filter(|of| of.cause.blame == Blame::Undecided);
-    undecided
-        .filter_map(|of| Some((failing_calls(&of), of.symptom.events.last()?.time)))
-        .filter(|(_, last)| evidence.counters.age(*last) < CLIENTS_STOPPED)
-        .collect()
-}
-
-/// The dropped requests that are in none of these findings.
+/// The dropped requests that are in none of these findings, or only in a small one.
 pub fn witnessed(evidence: &Evidence, findings: &[Observed]) -> Vec<Observed> {
     let diagnoses = witnesses::symptoms(evidence, findings);
     let faults = faults(evidence, diagnoses.all().collect(), Scale::Node);
@@ -183,7 +172,7 @@ fn observed(evidence: &Evidence, diagnoses: &Diagnoses, fault: &Fault) -> Observ
         destination: finding.destination,
         pod: None,
         severity: match finding.weight {
-            Weight::Harmless | Weight::Few => Severity::Info,
+            Weight::Harmless | Weight::Noted => Severity::Info,
             Weight::Elsewhere | Weight::Warning => Severity::Warning,
             Weight::Node => Severity::Critical,
         },

@@ -10,10 +10,7 @@ use tracer_diagnosis::{
 };
 use tracer_model::{event::Event, snapshot::Snapshot};
 
-use super::{
-    assessment::assess, clock::Clock, labels, observed::Excused, observer::Observer,
-    tracker::Tracker,
-};
+use super::{assessment::assess, clock::Clock, labels, observer::Observer, tracker::Tracker};
 
 /// The findings of an agent that looks at the same evidence until it has recorded them.
 pub fn replay(snapshot: &Snapshot, events: &[Event]) -> Value {
@@ -28,7 +25,7 @@ pub fn replay(snapshot: &Snapshot, events: &[Event]) -> Value {
     let mut tracker = Tracker::new(clock.read(up, time));
     for later in [2, 7].map(Duration::from_secs) {
         let now = clock.read(up + later, time + later);
-        tracker.update(now, &clock, found.clone(), &Excused::new());
+        tracker.update(now, &clock, found.clone());
     }
     let events = found.iter().flat_map(|of| &of.notices).map(
         |of| json!({"pod": of.pod, "rule": of.rule, "message": of.notice.sentence(), "notice": of.notice}),

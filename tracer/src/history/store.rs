@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use tracer_collector::bpf::state::blob;
+use tracer_collector::{aggregate::past::Table, bpf::state::blob};
 
 use super::{
     archive::Archive,
@@ -63,7 +63,11 @@ pub struct Store {
     /// Where the time of the last look is.
     seen: Option<PathBuf>,
     file: Option<Place>,
+    /// The past of the calls: beside the file, or else in the state directory.
+    past: Option<(Place, Read)>,
 }
+
+type Read = fn(&Path) -> Result<Option<Vec<u8>>>;
 
 /// What an earlier agent left.
 pub struct SavedHistory {
@@ -77,17 +81,31 @@ pub struct SavedHistory {
 
 impl Store {
     /// In the state directory, if there is one. Also in the user's file, or else in a file in tracer's own folder.
-    pub fn new(state: Option<[PathBuf; 2]>, named: Option<&Path>, folder: Option<&Path>) -> Self {
+    pub fn new(state: Option<[PathBuf; 3]>, named: Option<&Path>, folder: Option<&Path>) -> Self {
         let own = |folder| Place {
             max_age: Some(MAX_AGE),
             ..Place::new(file::in_folder(folder), file::write, on_disk)
         };
         let named = named.map(|path| Place::new(path.to_owned(), file::write, on_disk));
-        let (state, seen) = state.map(|[state, seen]| (state, seen)).unzip();
+        let file = named.or_else(|| folder.map(own));
+        let in_state = state.as_ref().map(|[.., past]| {
+            (
+                Place::new(past.clone(), blob::write, seldom),
+                blob::read as Read,
+            )
+        });
+        let beside = |history: &Place| {
+            (
+                Place::new(file::past(&history.path), file::write, seldom),
+                file::read as Read,
+            )
+        };
+        let (state, seen) = state.map(|[state, seen, _]| (state, seen)).unzip();
         Self {
             state: state.map(|path| Place::new(path, blob::write, in_memory)),
             seen,
-            file: named.or_else(|| folder.map(own)),
+            past: file.as_ref().map(beside).or(in_state),
+            file,
         }
     }
 
@@ -139,6 +157,31 @@ impl Store {
             }
         }
         None
+    }
+
+    /// The past of the calls, as an earlier agent left it. One that cannot be read is reported, and a file is kept aside.
+    pub fn load_past(&self, node: &str) -> Option<Table> {
+        let (Place { path, .. }, read) = self.past.as_ref()?;
+        let table = read(path)
+            .and_then(|bytes| bytes.map(|bytes| Table::of_bytes(&bytes, node)).transpose());
+        table.unwrap_or_else(|error| {
+            let aside = self.file.as_ref().and_then(|_| file::keep_aside(path).ok());
+            let aside = aside.map_or_default(|aside| format!(". It is now in {}", aside.display()));
+            tracing::warn!(
+                "the past of the calls begins anew, because {} cannot be used: {error:#}{aside}",
+                path.display()
+            );
+            None
+        })
+    }
+
+    /// Writes it if that is due.
+    pub fn save_past(&mut self, unsaved: Unsaved, to_bytes: impl Fn() -> Result<Vec<u8>>) {
+        if let Some((place, _)) = &mut self.past
+            && place.is_due(unsaved)
+        {
+            place.save(|_| to_bytes());
+        }
     }
 
     /// Notes that an agent looks, so that the next one knows how long none did.
@@ -212,6 +255,11 @@ fn on_disk(unsaved: Unsaved) -> Duration {
     }
 }
 
+/// For the past, which may be large. A new entry may have an outage's start, so it is written sooner.
+fn seldom(unsaved: Unsaved) -> Duration {
+    on_disk(unsaved).saturating_mul(if unsaved == Unsaved::Entry { 2 } else { 1 })
+}
+
 impl Place {
     fn new(
         path: PathBuf,
@@ -249,7 +297,7 @@ impl Place {
             Err(error) if !self.failed => {
                 self.failed = true;
                 tracing::warn!(
-                    "cannot write the history of findings to {}: {error:#}",
+                    "cannot write the history to {}: {error:#}",
                     self.path.display()
                 );
             }

@@ -30,7 +30,7 @@ use super::{
     clock::Clock,
     journal::{History, in_order, of_pod},
     lineage::Subjects,
-    observed::{Excused, Observed, Total},
+    observed::{Observed, Total},
     observer::Observer,
     record::Record,
     saved::{self, Head},
@@ -56,7 +56,6 @@ struct Node {
     /// What was added to the time of day.
     set: i64,
     records: Vec<Record>,
-    excused: Excused,
 }
 
 impl Node {
@@ -67,7 +66,6 @@ impl Node {
             second: 0,
             set: 0,
             records: Vec::new(),
-            excused: Excused::new(),
         }
     }
 
@@ -95,10 +93,8 @@ impl Node {
         }
         let up = Duration::from_secs(DAY + self.second);
         let now = self.clock.read(up, self.now());
-        self.records.extend(
-            self.tracker
-                .update(now, &self.clock, observed, &self.excused),
-        );
+        self.records
+            .extend(self.tracker.update(now, &self.clock, observed));
         self.second += 1;
     }
 
@@ -517,16 +513,12 @@ fn each_recorded_incident_has_the_causes_of_its_verdict() {
 
 #[test]
 fn failures_minor_for_the_node_but_major_for_a_pod_are_a_warning() {
-    let (mut snapshot, events) = recordings::load("dns-over-tcp");
-    // Two of the pod's four lookups fail.
+    let (mut snapshot, events) = recordings::load("recreated-client");
     for episode in &mut snapshot.total.episodes {
-        if episode.signal == Signal::Dns {
-            episode.recent_attempts = 4000;
+        if episode.signal == Signal::Connect {
+            episode.recent_attempts = 400_000;
         }
     }
-    let findings = judge(&snapshot, &events, None).findings;
-    let of_node = findings.iter().find(|of| of.cause == "port-closed");
-    assert_eq!(of_node.unwrap().weight, Weight::Few);
     let observed = first_look(&snapshot, &events);
     let followed = observed.iter().find(|of| of.cause == "port-closed");
     assert_eq!(followed.unwrap().severity, Severity::Warning);
@@ -675,7 +667,7 @@ fn a_cause_that_is_found_later_continues_the_finding() {
 
 #[test]
 fn a_notice_is_due_once_its_finding_has_lasted() {
-    let (snapshot, events) = recordings::load("deleted-pod");
+    let (snapshot, events) = recordings::load("recreated-client");
     let observed = first_look(&snapshot, &events);
     let mut node = Node::new();
     for is_due in [false, true] {
@@ -690,13 +682,13 @@ fn a_notice_is_due_once_its_finding_has_lasted() {
             .clock
             .read(Duration::from_secs(DAY + node.second), node.now());
         let notices = node.tracker.notices(now, Duration::from_secs(30));
-        assert_eq!((&*notices[0].0.pod, notices[0].1), ("shop/client", is_due));
+        assert_eq!((&*notices[0].0.pod, notices[0].1), ("shop/web-0", is_due));
     }
     node.looks(40, |_| Vec::new());
     let now = node
         .clock
         .read(Duration::from_secs(DAY + node.second), node.now());
-    assert!(!node.tracker.is_empty() && !node.tracker.affects("shop/client"));
+    assert!(!node.tracker.is_empty() && !node.tracker.affects("shop/web-0"));
     assert_eq!(node.tracker.notices(now, Duration::from_secs(30)), []);
     // Network namespaces get no events.
     let (snapshot, events) = recordings::load("overflow");

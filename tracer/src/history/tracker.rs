@@ -14,7 +14,7 @@ use super::{
     batches::first_since,
     clock::{Clock, Moment},
     ledger::Ledger,
-    observed::{Excused, Observed},
+    observed::Observed,
     overlap, pace,
     record::Record,
 };
@@ -179,13 +179,7 @@ impl Tracker {
     }
 
     /// Takes what is wrong now. Returns what the history has to record.
-    pub fn update(
-        &mut self,
-        now: Moment,
-        clock: &Clock,
-        observed: Vec<Observed>,
-        excused: &Excused,
-    ) -> Vec<Record> {
+    pub fn update(&mut self, now: Moment, clock: &Clock, observed: Vec<Observed>) -> Vec<Record> {
         let pause = self
             .looked
             .replace(now)
@@ -213,9 +207,6 @@ impl Tracker {
         }
         self.ledger.count(now, &mut self.open);
         self.merge(now);
-        for open in &mut self.open {
-            open.note_excused(now, clock, excused);
-        }
         for premature in self.open.extract_if(.., |open| open.was_premature(now)) {
             self.ledger.release(premature.id);
             if let Some(quota) = premature

@@ -25,7 +25,6 @@ use super::{
     failures::Failures,
     journal::History,
     observations::Observations,
-    observed::Excused,
     observer::{self, Observer},
     pace::{self, Pace},
     schedule::{Failing, Schedule},
@@ -84,6 +83,9 @@ impl Watcher {
         observations: Arc<Observations>,
     ) -> Result<Self> {
         let earlier = store.load(engine.node());
+        if let Some(past) = store.load_past(engine.node()) {
+            *engine.past() = past;
+        }
         if earlier.is_none() {
             observations.clear();
         }
@@ -175,7 +177,7 @@ fn watch(
         };
         let mut looked_at = 0;
         let mut failing = None;
-        let (found, excused, assessment) = if was_wrong {
+        let (found, assessment) = if was_wrong {
             let snapshot = engine.snapshot_of(&report);
             let failures = failures.all(&mut observer.uids);
             let lookups = report.names.counts.by_owner.iter();
@@ -192,13 +194,13 @@ fn watch(
                     .suggest(lasting_targets(evidence, diagnoses));
                 let found = observer.observe(evidence, diagnoses);
                 history.note_witnesses(&observer::witnessed(evidence, &found));
-                (found, observer::excused(evidence, diagnoses), assessment)
+                (found, assessment)
             })
         } else {
-            (Vec::new(), Excused::new(), Assessment::default())
+            (Vec::new(), Assessment::default())
         };
         engine.show_assessment(assessment);
-        let is_new = (!found.is_empty() || history.lasts()) && history.update(found, &excused);
+        let is_new = (!found.is_empty() || history.lasts()) && history.update(found);
         engine.show_findings(history.shown());
         let onsets = history.onsets();
         let failing = failing.map(|of| of.with(&onsets));
@@ -220,6 +222,7 @@ fn watch(
             _ => Unsaved::Nothing,
         };
         store.save(unsaved, |max_age| history.to_bytes(max_age));
+        store.save_past(unsaved, || engine.past().to_bytes(engine.node()));
         if let Some(time) = due {
             let recording = engine.recording();
             if let Err(error) = recording.and_then(|of| observations.keep(time, of)) {

@@ -1,7 +1,7 @@
-//! Requests from other nodes that this node drops or refuses, but too few for a finding. They may be a monitor's. If the
+//! Requests from other nodes that this node drops or refuses, but only a few. They may be a monitor's. If the
 //! client's node has a finding, only this node knows its cause, so a timeline needs them just as a verdict does.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, net::SocketAddr};
 
 use serde::{Deserialize, Serialize};
 use tracer_diagnosis::{
@@ -12,6 +12,7 @@ use tracer_diagnosis::{
     evidence::Evidence,
     judge::explain_some,
     symptoms::{self, What},
+    thresholds::FEW,
 };
 use tracer_model::history::{Change, Course, Entry};
 
@@ -27,23 +28,25 @@ const MOST: usize = 100;
 /// Most of one pod, so that a port scan does not displace the others.
 pub const OF_POD: usize = 5;
 
-/// The dropped requests that none of these findings has.
+/// The dropped requests that none of these findings has, or only a small one.
 pub fn symptoms<'a>(evidence: &'a Evidence, findings: &[Observed]) -> Diagnoses<'a> {
     let requests = evidence
         .events
         .iter()
         .filter(|of| of.drop_reason.is_some() && of.is_request() && of.last_owner.is_some());
     let mut ports: HashSet<_> = requests.filter_map(|of| of.destination).collect();
-    ports.retain(|at| !findings.iter().any(|of| of.ties.endpoints.contains(at)));
+    // A finding about a few requests may be too small to be joined with that of their client.
+    let covers = |of: &Observed, at: SocketAddr| {
+        of.ties.endpoints.contains(&at) && (of.failed >= FEW || !of.ties.witnessed.contains(&at))
+    };
+    ports.retain(|at| !findings.iter().any(|of| covers(of, *at)));
     if ports.is_empty() {
         return Diagnoses::of(Vec::new());
     }
     let mut all = symptoms::with_all_requests(evidence);
     all.retain(|of| of.what == What::Packets && of.server.is_some_and(|at| ports.contains(&at)));
     let mut all = explain_some(evidence, all);
-    all.retain(|(_, cause)| {
-        cause.certainty == Certainty::Observed && cause.blame > Blame::Undecided
-    });
+    all.retain(|(_, cause)| cause.certainty == Certainty::Observed && cause.blame > Blame::Nobody);
     Diagnoses::of(all)
 }
 

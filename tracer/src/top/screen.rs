@@ -1,17 +1,18 @@
-//! Shows a live view until a key or a signal ends it.
+//! Shows the live view until a key or a signal ends it.
 
 use anyhow::{Context as _, Result, bail};
 use tokio::sync::mpsc::Receiver;
 use tokio::task::JoinSet;
-use tracer_top::screen::{event_loop, theme::Theme, view::View};
+use tracer_top::live::{Top, Update};
+use tracer_top::screen::{event_loop, theme::Theme};
 
 use crate::output::Signals;
 
 /// `tasks` send the updates and must not end before the view.
-pub(super) async fn show<V: View>(
-    view: V,
+pub(super) async fn show(
+    view: Top,
     color: bool,
-    updates: Receiver<V::Update>,
+    updates: Receiver<Update>,
     mut tasks: JoinSet<()>,
     signals: &mut Signals,
 ) -> Result<()> {

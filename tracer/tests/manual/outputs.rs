@@ -60,9 +60,13 @@ fn reference_of_outputs() {
         "calls",
         "`tracer calls` and `kubectl tracer calls`",
     );
+    schema::expect::<OfCluster<tracer_diagnosis::calls::period::View>>(
+        "calls-period",
+        "`calls --since` and `calls --at`",
+    );
     schema::expect::<OfCluster<timelines::Json>>(
         "timeline",
-        "`kubectl tracer why --since` for several nodes",
+        "`kubectl tracer why --since` and `--at` for several nodes",
     );
     schema::expect::<since::Json>("node-timeline", "`why --since` for one node or pod");
     schema::expect::<FindingHistory>("history", "`why --at` and `/api/v1/findings`");

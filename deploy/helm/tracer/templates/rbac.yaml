@@ -36,6 +36,13 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list]
+  # The annotation tracer/expected-failures of a failing pod's workload.
+  - apiGroups: [apps]
+    resources: [deployments, statefulsets, daemonsets]
+    verbs: [get]
+  - apiGroups: [batch]
+    resources: [jobs, cronjobs]
+    verbs: [get]
   {{- end }}
   {{- if not (and (include "tracer.watches" .) .Values.rbac.nodes) }}
   # An agent that ends checks if its node is excluded.

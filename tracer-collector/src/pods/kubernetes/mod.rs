@@ -2,6 +2,7 @@
 //! addresses. Only the source is required; it needs the rights to get, list and watch pods.
 
 mod access;
+mod annotation;
 mod directory;
 mod failure;
 #[cfg(feature = "fuzz")]

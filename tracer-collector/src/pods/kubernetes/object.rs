@@ -11,6 +11,7 @@ use serde::Deserialize;
 use tracer_model::{facts::PodLife, owner::Owner};
 
 use super::{
+    annotation,
     names::is_plain,
     status::{self, Ip, PodStatus},
 };
@@ -101,6 +102,7 @@ impl WatchedPod {
         mine.owner.is_same(&theirs.owner)
             && mine.cgroup_uids == theirs.cgroup_uids
             && mine.containers == theirs.containers
+            && mine.annotated == theirs.annotated
             && mine.addresses == theirs.addresses
             && self.node_addresses == other.node_addresses
             && self.ending == other.ending
@@ -158,6 +160,7 @@ pub(super) fn read(pod: &PodObject) -> Option<WatchedPod> {
             is_sandbox: (pod.spec.runtime_class_name.as_deref())
                 .is_some_and(|class| SANDBOXES.iter().any(|name| class.contains(name))),
             host_ports: host_ports(&pod.spec),
+            annotated: Some(Arc::new(annotation::read(metadata, namespace))),
             own_namespace: pod.spec.host_network != Some(true),
             ..PodRecord::of(Arc::new(Owner::Pod {
                 namespace: namespace.to_owned(),

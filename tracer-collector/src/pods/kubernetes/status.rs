@@ -214,7 +214,6 @@ pub(super) fn life(
         deleted: deleted.map(Time::seconds),
         // The containers of a deleted pod are stopped, and may exit with any code.
         troubled: deleted.is_none() && status.is_some_and(PodStatus::is_troubled),
-        ports: Vec::new(),
     })
 }
 

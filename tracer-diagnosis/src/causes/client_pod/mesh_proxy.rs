@@ -171,7 +171,7 @@ pub fn repeated_connects(explained: &[Known]) -> Vec<usize> {
         let is_tcp =
             symptom.connect_result().is_some() || matches!(symptom.what, What::Established(_));
         if is_tcp
-            && cause.blame > Blame::Undecided
+            && cause.blame > Blame::Nobody
             && ![FAILS, DOWN].contains(&cause.id)
             && !symptom.is_server_end
         {

@@ -94,7 +94,7 @@ impl<'a> Kills<'a> {
     ) -> Option<Explanation<'a>> {
         let is_reaction = cause.waits_for.is_some()
             || [UNKNOWN, NOT_READY].contains(&cause.id)
-            || cause.id.has(Trait::BrieflyAway);
+            || cause.blame == Blame::Harmless && cause.hop == Some(Hop::ServerPod);
         // The pod's network outlives its containers, so it still answers connects.
         if self.by_pod.is_empty() || !is_reaction || symptom.is_cut_off() && cause.id == UNKNOWN {
             return None;

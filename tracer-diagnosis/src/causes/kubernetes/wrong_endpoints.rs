@@ -30,7 +30,7 @@ pub fn explain<'a>(
     let is_called = |at: SocketAddr| !endpoints.listed.contains(&at);
     symptom
         .called
-        .filter(|at| is_called(*at) && cause.blame > Blame::Undecided)?;
+        .filter(|at| is_called(*at) && cause.blame > Blame::Nobody)?;
     let is_unready_endpoint = |object: &Object| match object {
         Object::Name(pod) => {
             endpoints.pods.iter().any(|of| of == pod) && is_unready(directory, pod)

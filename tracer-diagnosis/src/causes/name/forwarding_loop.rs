@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::causes::prelude::*;
 
-const ID: CauseId = CauseId::new("dns-forwarding-loop").with(&[Trait::NeverExpected]);
+const ID: CauseId = CauseId::new("dns-forwarding-loop");
 pub const CAUSE: Cause = Cause::new(&[ID], explain);
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {

@@ -5,7 +5,7 @@ use tracer_model::{data_path::Plugin, directory::PolicyCheck};
 use crate::causes::prelude::*;
 use crate::words::list;
 
-pub const ID: CauseId = CauseId::new("dns-server-error");
+pub const ID: CauseId = CauseId::new("dns-server-error").with(&[Trait::OnlyTheError]);
 const PROXY: CauseId = CauseId::new("dns-proxy-refuses");
 pub const CAUSE: Cause = Cause::new(&[ID, PROXY], explain);
 

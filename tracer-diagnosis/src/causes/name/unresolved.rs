@@ -11,10 +11,7 @@ use tracer_model::{
 use crate::causes::prelude::*;
 use crate::evidence::failure::DNS_PORT;
 use crate::symptoms::symptom::Period;
-use crate::thresholds::{
-    CLIENTS_STOPPED, FEW, MANY_MISSING_NAMES, NAME_LATE, NAME_STAYS_RESOLVED, NXDOMAIN_CACHED,
-    PATTERN,
-};
+use crate::thresholds::{CLIENTS_STOPPED, NAME_LATE, NAME_STAYS_RESOLVED, NXDOMAIN_CACHED};
 use crate::words::seconds_between;
 
 macro_rules! reasons {
@@ -32,12 +29,12 @@ macro_rules! reasons {
 }
 
 reasons! {
-    NotFound = CauseId::new("name-not-found").with(&[Trait::Deleted, Trait::NameMayAppear, Trait::VagueName]),
-    Sometimes = CauseId::new("name-resolves-sometimes").with(&[Trait::NameMayAppear]),
-    ManyNames = CauseId::new("many-names-not-found").with(&[Trait::VagueName]),
+    NotFound = CauseId::new("name-not-found").with(&[Trait::OnlyTheError, Trait::NoServer, Trait::VagueName]),
+    Sometimes = CauseId::new("name-resolves-sometimes").with(&[Trait::OnlyTheError]),
+    ManyNames = CauseId::new("many-names-not-found").with(&[Trait::OnlyTheError, Trait::VagueName]),
     OtherNamespace = CauseId::new("service-in-other-namespace"),
     Misspelled = CauseId::new("service-name-misspelled"),
-    NotReady = CauseId::new("headless-service-not-ready").with(&[Trait::Deleted, Trait::NameMayAppear]),
+    NotReady = CauseId::new("headless-service-not-ready").with(&[Trait::NoServer]),
     NoRecord = CauseId::new("pod-without-dns-record"),
     OutsideResolver = CauseId::new("resolver-outside-cluster"),
     WrongDomain = CauseId::new("wrong-cluster-domain"),
@@ -128,32 +125,18 @@ fn of_fact<'a>(
     } else {
         NAME_LATE
     };
-    // Programs probe optional names now and then. A name with evidence of a mistake is needed.
-    let is_needed = match reason {
-        Reason::ManyNames => fact.failed >= MANY_MISSING_NAMES,
-        Reason::Sometimes => fact.failed >= FEW,
-        Reason::NotFound if matches!(fact.form, NameForm::Outside | NameForm::Short) => {
-            fact.failed >= FEW
-        }
-        _ => fact.total >= PATTERN as u64,
-    };
     if is_resolved && lasted < patience {
         reason = Reason::Late;
     }
     let blame = match reason {
-        Reason::Probe | Reason::Late => Blame::Harmless,
-        _ if is_needed
-            && counters.age(first) >= patience
-            && (!may_appear || lasted + CLIENTS_STOPPED >= patience) =>
-        {
-            Blame::Elsewhere
-        }
-        _ => Blame::Undecided,
+        Reason::Probe | Reason::Late => Blame::Nobody,
+        _ => Blame::Elsewhere,
     };
     let pause = lasted / fact.total.saturating_sub(1).max(1) as f64;
     let is_shown = !fact.qname.is_empty() && fact.qname != REDACTED;
     let symptom = Symptom {
         missing_name: Some(fact),
+        past: fact.past.as_deref(),
         failed: fact.failed,
         is_sampled: fact.is_incomplete,
         period: Some(Period {
@@ -196,18 +179,11 @@ fn of_fact<'a>(
             ..symptom
         }
     };
-    // A name that others get is not an optional one.
-    let is_uneven = symptom.followed.as_ref().is_some_and(|of| of.is_uneven());
-    let of_origin = if is_uneven && counters.age(first) >= patience {
-        Blame::Elsewhere
-    } else {
-        blame
-    };
     if matches!(
         reason,
         Reason::NotFound | Reason::Sometimes | Reason::ManyNames
     ) && relation.is_none_or(|of| of == Relation::Nothing)
-        && let Some(better) = super::origin::of_missing_name(&symptom, of_origin)
+        && let Some(better) = super::origin::of_missing_name(&symptom, blame)
     {
         return Some((symptom, better));
     }

@@ -41,9 +41,7 @@ pub fn states<'a>(
     explained: &[(Symptom, Explanation)],
 ) -> Vec<(Symptom<'a>, Explanation<'a>)> {
     let others = explained.iter().filter(|(of, cause)| {
-        cause.id != LOSS
-            && cause.blame > Blame::Undecided
-            && (of.dropped.is_some() || !of.is_slow())
+        cause.id != LOSS && cause.blame > Blame::Nobody && (of.dropped.is_some() || !of.is_slow())
     });
     let known: HashSet<_> = others
         .flat_map(|(of, _)| [of.called, of.server])

@@ -6,7 +6,7 @@ use tracer_model::{facts::InvalidPackets, setting::BE_LIBERAL};
 use crate::causes::prelude::*;
 use crate::words::count;
 
-const ID: CauseId = CauseId::new("conntrack-invalid").with(&[Trait::NeverExpected]);
+const ID: CauseId = CauseId::new("conntrack-invalid");
 pub const CAUSE: Cause = Cause::new(&[ID], explain);
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {

@@ -18,9 +18,9 @@ use crate::thresholds::{
 };
 use crate::words::{count, counted, share, span};
 
-pub const FULL: CauseId = CauseId::new("neighbour-table-full").with(&[Trait::NeverExpected]);
-const THRASHES: CauseId = CauseId::new("neighbour-table-thrashes").with(&[Trait::NeverExpected]);
-const FILLS: CauseId = CauseId::new("neighbour-table-filling").with(&[Trait::NeverExpected]);
+pub const FULL: CauseId = CauseId::new("neighbour-table-full");
+const THRASHES: CauseId = CauseId::new("neighbour-table-thrashes");
+const FILLS: CauseId = CauseId::new("neighbour-table-filling");
 pub const CAUSE: Cause = Cause::new(&[FULL, THRASHES, FILLS], explain);
 
 fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {

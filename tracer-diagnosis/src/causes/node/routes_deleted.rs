@@ -89,7 +89,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
 /// A line about a deletion that only came before the failures, and the command that shows the routes.
 pub fn context(case: &Case, explanation: &Explanation) -> Option<(String, Command)> {
     let is_open =
-        explanation.id != ID && explanation.blame > Blame::Undecided && may_lack_route(case.main());
+        explanation.id != ID && explanation.blame > Blame::Nobody && may_lack_route(case.main());
     let (deletion, delay) = deletion(case.evidence, case.main()).filter(|_| is_open)?;
     let (by, what, command) = words(deletion);
     Some((

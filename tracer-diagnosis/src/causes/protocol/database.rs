@@ -4,11 +4,11 @@ use tracer_common::protocol::error::Kind;
 use tracer_model::flow::Side;
 
 use super::ends::{Ends, Words};
-use crate::cause_id::CauseId;
+use crate::cause_id::{CauseId, Trait};
 use crate::causes::tense::say;
 
-pub const LOGIN: CauseId = CauseId::new("login-refused");
-pub const LIMIT: CauseId = CauseId::new("connection-limit");
+pub const LOGIN: CauseId = CauseId::new("login-refused").with(&[Trait::OnlyTheError]);
+pub const LIMIT: CauseId = CauseId::new("connection-limit").with(&[Trait::OnlyTheError]);
 pub const LEFT: CauseId = CauseId::new("login-abandoned");
 
 pub fn login(ends: &Ends) -> Words {

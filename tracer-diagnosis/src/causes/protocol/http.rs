@@ -4,11 +4,11 @@ use tracer_common::protocol::error::Kind;
 use tracer_model::flow::Side;
 
 use super::ends::{Ends, Words};
-use crate::cause_id::CauseId;
+use crate::cause_id::{CauseId, Trait};
 use crate::causes::tense::say;
 
-pub const STATUS: CauseId = CauseId::new("http-error");
-pub const HTTP2: CauseId = CauseId::new("http2-error");
+pub const STATUS: CauseId = CauseId::new("http-error").with(&[Trait::OnlyTheError]);
+pub const HTTP2: CauseId = CauseId::new("http2-error").with(&[Trait::OnlyTheError]);
 
 pub fn status(ends: &Ends) -> Words {
     let codes: Vec<String> = ends

@@ -4,10 +4,10 @@ use tracer_common::protocol::Step;
 use tracer_model::flow::Side;
 
 use super::ends::{Ends, Words};
-use crate::cause_id::CauseId;
+use crate::cause_id::{CauseId, Trait};
 use crate::causes::tense::say;
 
-pub const ALERT: CauseId = CauseId::new("tls-handshake-failed");
+pub const ALERT: CauseId = CauseId::new("tls-handshake-failed").with(&[Trait::OnlyTheError]);
 pub const LEFT: CauseId = CauseId::new("tls-handshake-abandoned");
 
 const REASONS: &str = "an unknown CA, an expired certificate or a wrong name";

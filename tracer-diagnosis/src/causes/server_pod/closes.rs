@@ -6,7 +6,8 @@ use super::lost_requests::{LostRequests, Stage, local_closer};
 use crate::causes::prelude::*;
 use crate::words::seconds;
 
-pub const ID: CauseId = CauseId::new("closed-before-answer").with(&[Trait::ServerAbsent]);
+pub const ID: CauseId =
+    CauseId::new("closed-before-answer").with(&[Trait::OnlyTheError, Trait::ServerAbsent]);
 pub const CAUSE: Cause = Cause::new(&[ID], explain);
 
 fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
@@ -15,7 +16,7 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
     }
     let describe =
         |case: &Case| describe(case, local_closer(case.evidence, case.main()).as_deref());
-    let explanation = Explanation::observed(ID, Hop::ServerPod, blame(symptom), describe);
+    let explanation = Explanation::observed(ID, Hop::ServerPod, Blame::Elsewhere, describe);
     let called = symptom.called.filter(|_| !symptom.is_server_end);
     let explanation = explanation
         .inferred_if(
@@ -29,15 +30,6 @@ fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>
             .of(called.map(Object::Socket))
             .of(server(symptom).map(Object::Name)),
     )
-}
-
-/// A server that restarts closes many at once.
-pub(super) fn blame(symptom: &Symptom) -> Blame {
-    if symptom.are_lasting_resets || symptom.is_below_threshold {
-        Blame::Elsewhere
-    } else {
-        Blame::Harmless
-    }
 }
 
 fn is_cut_off(symptom: &Symptom) -> bool {

@@ -7,8 +7,7 @@ use crate::causes::prelude::*;
 use crate::thresholds::{CPU_STARVED_SHARE, CPU_WAIT_FRESH};
 use crate::words::{count, span};
 
-pub const THROTTLED: CauseId =
-    CauseId::new("cpu-throttled").with(&[Trait::Overload(3), Trait::NeverExpected]);
+pub const THROTTLED: CauseId = CauseId::new("cpu-throttled").with(&[Trait::Overload(3)]);
 const WAITING: CauseId = CauseId::new("cpu-starved").with(&[Trait::Overload(2), Trait::LackOfCpu]);
 pub const CAUSE: Cause = Cause::new(&[THROTTLED, WAITING], explain);
 

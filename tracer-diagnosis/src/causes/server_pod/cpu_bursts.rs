@@ -25,7 +25,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
     } else {
         symptom.server_pod
     };
-    // A server that answers nobody is not excused by its client's limit.
+    // A server that answers nobody is not explained by its client's limit.
     let client = symptom.pod.filter(|pod| {
         Some(*pod) != server && symptom.mostly(|of| of.circumstances.answered_before.is_some())
     });

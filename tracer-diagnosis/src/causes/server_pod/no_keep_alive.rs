@@ -2,7 +2,7 @@
 
 use tracer_common::{ending::Ending, protocol::Protocol};
 
-use super::closes::{blame, server};
+use super::closes::server;
 use super::lost_requests::{LostRequests, Stage, local_closer};
 use crate::causes::prelude::*;
 use crate::thresholds::{FEW, NEARLY_ALL, ratio};
@@ -61,7 +61,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         }
     };
     let called = symptom.called.filter(|_| !symptom.is_server_end);
-    let explanation = Explanation::observed(ID, Hop::ServerPod, blame(symptom), describe);
+    let explanation = Explanation::observed(ID, Hop::ServerPod, Blame::Elsewhere, describe);
     Some(
         explanation
             .of(called.map(Object::Socket))

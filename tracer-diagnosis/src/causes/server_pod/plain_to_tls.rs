@@ -59,12 +59,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
             ..Description::default()
         }
     };
-    let explanation = Explanation::inferred(
-        PLAIN_TO_TLS,
-        Hop::ServerPod,
-        closes::blame(symptom),
-        describe,
-    );
+    let explanation =
+        Explanation::inferred(PLAIN_TO_TLS, Hop::ServerPod, Blame::Elsewhere, describe);
     fits.then(|| {
         explanation
             .builds_on(&[closes::ID, resets::OTHER])

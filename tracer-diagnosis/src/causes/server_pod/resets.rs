@@ -2,43 +2,35 @@
 
 use super::lost_requests::{local_closer, of_resets};
 use crate::causes::prelude::*;
-use crate::symptoms::count::is_every_try;
 
 pub const UNKNOWN_CONNECTION: CauseId =
     CauseId::new("connection-unknown-to-server").with(&[Trait::ServerAbsent]);
-pub const OTHER: CauseId = CauseId::new("reset-by-server").with(&[Trait::ServerAbsent]);
+pub const OTHER: CauseId =
+    CauseId::new("reset-by-server").with(&[Trait::OnlyTheError, Trait::ServerAbsent]);
 pub const CAUSE: Cause = Cause::new(&[UNKNOWN_CONNECTION, OTHER], explain);
 
-/// The kernel's reasons, what each means, and whether it is a fault. Applications may reset connections on purpose.
-const REASONS: [(&str, &str, bool); 5] = [
-    (
-        "tcp_abort_on_memory",
-        "its kernel had no memory for them",
-        true,
-    ),
+/// The kernel's reasons, and what each means.
+const REASONS: [(&str, &str); 5] = [
+    ("tcp_abort_on_memory", "its kernel had no memory for them"),
     (
         "tcp_keepalive_timeout",
         "it got no answer to its keepalive packets",
-        true,
     ),
     (
         "tcp_abort_on_close",
         "a process there closed them before it had read everything",
-        false,
     ),
     (
         "tcp_abort_on_linger",
         "the application closed them without waiting (SO_LINGER)",
-        false,
     ),
     (
         "tcp_abort_on_data",
         "the application had closed them, and more data came",
-        false,
     ),
 ];
 
-fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
+fn explain<'a>(_: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     // A refusal is a reset too.
     let last = symptom
         .events
@@ -56,11 +48,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         );
         return Some(explanation.of(servers));
     }
-    let known = REASONS.into_iter().find(|(name, ..)| *name == reason);
-    let is_fault = known.is_some_and(|(.., is_fault)| is_fault)
-        || symptom.are_lasting_resets
-        || symptom.mostly(Failure::is_reset_in_use)
-        || symptom.is_below_threshold && is_every_try(evidence, symptom);
+    let known = REASONS.into_iter().find(|(name, _)| *name == reason);
     let describe = move |case: &Case| Description {
         headline: say!(
             case,
@@ -74,9 +62,9 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         ),
         why: known.map_or_else(
             || say!(case, "its kernel's reason [is|was] {reason}"),
-            |(_, why, _)| why.to_owned(),
+            |(_, why)| why.to_owned(),
         ) + &of_resets(case, local_closer(case.evidence, case.main()).as_deref()),
-        unknown: (reason == "tcp_abort_on_close" && is_fault).then(|| {
+        unknown: (reason == "tcp_abort_on_close").then(|| {
             "whether that is the application, or a mesh proxy in its pod that refuses the client, \
              as one with strict mutual TLS refuses plain text"
                 .into()
@@ -84,13 +72,8 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         commands: log(case),
         ..Description::default()
     };
-    let blame = if is_fault {
-        Blame::Involved
-    } else {
-        Blame::Harmless
-    };
     Some(
-        Explanation::observed(OTHER, Hop::ServerPod, blame, describe)
+        Explanation::observed(OTHER, Hop::ServerPod, Blame::Involved, describe)
             .partial()
             .may_wait(symptom)
             .of(servers),

@@ -16,8 +16,11 @@ use crate::evidence::drop_reasons::NO_ROUTE;
 use crate::thresholds::{FEW, NEW_LOOKUPS_PER_BACKEND, PATTERN, UNDER_WAY};
 use crate::words::{list, seconds_between};
 
-pub const REPLICA: CauseId =
-    CauseId::new("dns-replica-fails").with(&[Trait::NotServing, Trait::SilenceUnexplained]);
+pub const REPLICA: CauseId = CauseId::new("dns-replica-fails").with(&[
+    Trait::OneReplica,
+    Trait::NotServing,
+    Trait::SilenceUnexplained,
+]);
 pub const ONE_REPLICA: Cause = Cause::new(&[REPLICA], one_replica);
 pub const STALE_ENTRY: Cause = Cause::new(&[ENTRY], stale_entry);
 

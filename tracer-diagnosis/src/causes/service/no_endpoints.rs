@@ -9,7 +9,7 @@ use crate::thresholds::NODE_FOLLOWS_ENDPOINTS;
 use crate::words::{argument, counted, seconds_between};
 
 pub const ID: CauseId =
-    CauseId::new("service-without-endpoints").with(&[Trait::Deleted, Trait::NotServing]);
+    CauseId::new("service-without-endpoints").with(&[Trait::NoServer, Trait::NotServing]);
 const NO_POD: CauseId = CauseId::new("service-selects-no-pod");
 const PODS_GONE: CauseId = CauseId::new("service-scaled-to-zero");
 pub const NOT_READY: CauseId = CauseId::new("service-pods-not-ready");

@@ -11,7 +11,7 @@ use crate::words::{argument, counted, list, seconds_between};
 pub(in crate::causes) const PORT_MISSING: CauseId = CauseId::new("service-port-missing");
 const TARGET: CauseId = CauseId::new("target-port-name-unknown");
 const LOCAL: CauseId = CauseId::new("service-no-local-pod");
-const DELETED: CauseId = CauseId::new("service-deleted").with(&[Trait::Deleted]);
+const DELETED: CauseId = CauseId::new("service-deleted").with(&[Trait::NoServer]);
 pub const NOT_TRANSLATED: CauseId = CauseId::new("service-not-translated");
 pub const CAUSE: Cause = Cause::new(
     &[PORT_MISSING, TARGET, LOCAL, DELETED, NOT_TRANSLATED],

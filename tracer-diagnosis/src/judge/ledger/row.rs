@@ -3,7 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use crate::symptoms::{count::Count, excuse::Excuse};
+use crate::symptoms::count::{Count, sum};
+
+/// The correction for the calls of an earlier pod with the name that was asked for.
+pub(super) const EARLIER_POD: &str = "earlier-pod";
+/// The correction for a mesh proxy's copy of a call.
+pub(super) const COUNTED_TWICE: &str = "counted-twice";
 
 /// The other end of a pod's calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,13 +28,13 @@ pub struct Row {
     pub seen: u64,
     /// Those that got an answer, or needed none.
     pub served: u64,
-    /// Connects and requests that are open, and failures that may still turn out to be part of a start.
+    /// Connects and requests that are open.
     pub waiting: u64,
-    /// Those failures alone, by the name of their cause.
-    pub undecided: BTreeMap<&'static str, u64>,
-    /// Failures that do not count, by the name of their excuse.
-    pub excused: BTreeMap<&'static str, u64>,
-    /// The other failures.
+    /// Failures that are no failed calls, by the name of the fact that shows it.
+    pub corrected: BTreeMap<&'static str, u64>,
+    /// Failures that a user has declared as expected.
+    pub expected: u64,
+    /// The other calls that have failed or were given up.
     pub failed: u64,
     /// The part of `failed` that is in no finding.
     pub unexplained: u64,
@@ -43,17 +48,11 @@ pub struct Row {
 #[derive(Clone, Copy)]
 pub(super) enum Column {
     Open,
-    Undecided(&'static str),
-    Excused(&'static str),
+    Corrected(&'static str),
+    Expected,
     Failed,
     /// Failed, and in no finding.
     Unexplained,
-}
-
-impl From<Excuse> for Column {
-    fn from(excuse: Excuse) -> Self {
-        Self::Excused(excuse.name())
-    }
 }
 
 impl From<Count> for Row {
@@ -69,14 +68,13 @@ impl From<Count> for Row {
 }
 
 impl Row {
-    /// The sum of `excused`.
-    pub fn all_excused(&self) -> u64 {
-        self.excused.values().copied().fold(0, u64::saturating_add)
-    }
-
     /// The sum of all columns but `served`.
     pub fn unserved(&self) -> u64 {
-        (self.waiting.saturating_add(self.all_excused())).saturating_add(self.failed)
+        sum(self
+            .corrected
+            .values()
+            .copied()
+            .chain([self.waiting, self.expected, self.failed]))
     }
 
     /// Puts up to so many of the remaining calls into a column.
@@ -86,11 +84,8 @@ impl Row {
         match column {
             _ if count == 0 => {}
             Column::Open => self.waiting += count,
-            Column::Undecided(name) => {
-                self.waiting += count;
-                *self.undecided.entry(name).or_default() += count;
-            }
-            Column::Excused(name) => *self.excused.entry(name).or_default() += count,
+            Column::Corrected(name) => *self.corrected.entry(name).or_default() += count,
+            Column::Expected => self.expected += count,
             Column::Failed => self.failed += count,
             Column::Unexplained => {
                 self.failed += count;

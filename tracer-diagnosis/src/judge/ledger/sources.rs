@@ -1,18 +1,21 @@
 //! What one node knows about the calls of a row, and which column each call belongs in.
 
+use std::net::Ipv4Addr;
+
 use tracer_common::ending::Ending;
 use tracer_model::{
     event::Signal,
     flow::Flow,
+    past::Past,
     peer_counts::{Connects, ServerLookups},
 };
 
-use super::row::{Column, Peer, Row};
-use crate::evidence::{Events, Evidence, traffic::errors};
+use super::row::{COUNTED_TWICE, Column, Peer, Row};
+use crate::corrections::fallback;
+use crate::evidence::{Events, Evidence, rows::worst};
 use crate::symptoms::{
     Symptom,
     count::{Count, sum},
-    excuse::Excuse,
 };
 use crate::thresholds::is_most;
 
@@ -25,7 +28,7 @@ pub struct Sources<'a> {
     pub connects: Vec<&'a Connects>,
     /// Its lookups, if the row is that of one DNS server.
     pub lookups: Option<&'a ServerLookups>,
-    /// `None`: it is in no finding, and has no excuse.
+    /// `None`: it is in no finding, and neither corrected nor expected.
     pub(super) symptoms: Vec<(&'a Symptom<'a>, Option<Column>)>,
     /// Those of established connections.
     pub(super) events: Events<'a>,
@@ -40,6 +43,19 @@ impl<'a> Sources<'a> {
     /// The symptoms of its calls.
     pub fn symptoms(&self) -> impl Iterator<Item = &'a Symptom<'a>> + Clone {
         self.symptoms.iter().map(|(symptom, _)| *symptom)
+    }
+
+    /// What its calls did before.
+    pub fn past(&self) -> Option<&'a Past> {
+        let flows = self.flows.iter().map(|of| &of.past);
+        let connects = self.connects.iter().map(|of| &of.past);
+        let all = flows.chain(connects).chain(self.lookups.map(|of| &of.past));
+        // A symptom may have that of one name, or of the server's node.
+        let of_symptoms = self
+            .symptoms()
+            .filter_map(|of| of.past)
+            .filter(|past| past.fails_more.is_some());
+        worst(all.filter_map(Option::as_deref).chain(of_symptoms))
     }
 
     /// True if the failed connects or lookups are those of `connects` or `lookups`.
@@ -69,7 +85,7 @@ impl<'a> Sources<'a> {
         Count::of(evidence, &self.flows, &symptoms, (successes, unserved)).into()
     }
 
-    /// The row with all calls booked that a finding or an excuse covers.
+    /// The row with all calls booked that a finding, a correction or a declaration covers.
     pub(super) fn row(&self, evidence: &Evidence, pod: &str, peer: Peer) -> Row {
         let (mut row, counters) = (self.totals(evidence), &evidence.counters);
         let (mut covered, mut uncovered) = (Vec::new(), self.exact.map(|(failed, _)| failed));
@@ -81,11 +97,21 @@ impl<'a> Sources<'a> {
                 let ended = (count - hanging).min(*left);
                 (*left, count) = (*left - ended, hanging + ended);
             }
+            if let (Column::Corrected(name), Some(called)) = (column, symptom.called)
+                && name == fallback::ID.name
+            {
+                let failed = evidence.failed_connects(pod, called);
+                let unrepeated = count.saturating_sub(failed.followed);
+                row.book(Column::Failed, unrepeated);
+                count -= unrepeated;
+            }
             row.book(column, count);
             covered.push((column, count));
         }
         if let Some(((_, Some(column)), left)) = self.exact.zip(uncovered) {
-            row.book(column, left);
+            let is_fallback =
+                matches!(column, Column::Corrected(name) if name == fallback::ID.name);
+            row.book(if is_fallback { Column::Failed } else { column }, left);
         }
         if !matches!(peer, Peer::Dns(_))
             && counters.is_meshed(Some(pod))
@@ -93,34 +119,34 @@ impl<'a> Sources<'a> {
         {
             let accepted = self.flows.iter().filter(|flow| flow.via_proxy);
             let accepted = sum(accepted.map(|flow| flow.traffic.failed()));
-            row.book(Excuse::CountedTwice.into(), sum([accepted, self.counted.1]));
+            row.book(
+                Column::Corrected(COUNTED_TWICE),
+                sum([accepted, self.counted.1]),
+            );
         }
         row.book(Column::Open, self.waiting_connects());
         for Flow { traffic, .. } in &self.flows {
             row.book(Column::Open, traffic.waiting);
-            row.book(Excuse::ErrorAnswer.into(), errors::total(&traffic.errors));
         }
         if row.rest > 0 {
-            self.excuse_connections(evidence, &mut row, covered);
+            self.book_connections(evidence, &mut row, covered);
+            let is_expected = match peer {
+                Peer::Dns(called) | Peer::Server(called) => evidence.is_expected(pod, called),
+                Peer::Client(_, port) => {
+                    evidence.is_expected(pod, Some((Ipv4Addr::UNSPECIFIED, port).into()))
+                }
+            };
+            row.book(Column::Expected, if is_expected { row.rest } else { 0 });
         }
         row
     }
 
     /// `covered`: what the symptoms have booked.
-    fn excuse_connections(
-        &self,
-        evidence: &Evidence,
-        row: &mut Row,
-        mut covered: Vec<(Column, u64)>,
-    ) {
+    fn book_connections(&self, evidence: &Evidence, row: &mut Row, covered: Vec<(Column, u64)>) {
         let counters = &evidence.counters;
         let events = self
             .events
             .only(|event| counters.age(event.time) <= counters.snapshot.window_seconds);
-        for (excuse, count) in Excuse::of_events(evidence, &events) {
-            row.book(excuse.into(), count);
-            covered.push((excuse.into(), count));
-        }
         // The flows reach back a few seconds further than the window.
         row.forget(self.events.total() - events.total());
         // Events may be lost. If most of the others are covered, so are those.
@@ -133,18 +159,14 @@ impl<'a> Sources<'a> {
             let failed = sum(self.flows.iter().map(|flow| flow.traffic.failed()));
             row.book(column, failed.saturating_sub(events.total()));
         }
-        for flow in &self.flows {
-            for ending in Ending::ALL {
-                if let Some(excuse) = Excuse::of_outcome(flow, ending) {
-                    row.book(excuse.into(), flow.traffic.count(ending));
-                }
-            }
-            // A client's failure has an event unless it was harmless, or is older than the window.
-            if !evidence.may_lack_connections() && flow.called().is_some() {
-                let unreported = |ending| flow.traffic.count(ending).saturating_sub(events.total());
-                row.book(Excuse::NoAnswerNeeded.into(), unreported(Ending::GivenUp));
-                row.forget(unreported(Ending::CutOff));
-            }
+        // An answer that is cut off has an event, unless its client had stopped reading or it is older than the window.
+        for flow in self.flows.iter().filter(|flow| flow.called().is_some()) {
+            let unreported = (flow.traffic.count(Ending::CutOff)).saturating_sub(events.total());
+            row.forget(if evidence.may_lack_connections() {
+                0
+            } else {
+                unreported
+            });
         }
     }
 }

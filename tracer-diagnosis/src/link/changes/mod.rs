@@ -40,7 +40,7 @@ pub fn before<'a>(
     cluster: Option<&Cluster<'a>>,
     since: SystemTime,
 ) -> Vec<Before<'a>> {
-    let faulty = seen.filter(|(_, of)| of.cause.blame > Blame::Undecided);
+    let faulty = seen.filter(|(_, of)| of.cause.blame > Blame::Nobody);
     let paths: Vec<Path> = (faulty.take(MOST_CANDIDATES))
         .map(|(node, seen)| Path::of(node, seen, cluster))
         .collect();

@@ -3,7 +3,10 @@
 
 use std::time::SystemTime;
 
-use tracer_model::facts::{FailingCalls, Onset};
+use tracer_model::{
+    facts::{FailingCalls, Onset},
+    rule::Rule,
+};
 
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::Blame;
@@ -20,10 +23,18 @@ pub fn failing_calls(Seen { symptom, cause, .. }: &Seen) -> FailingCalls {
             What::Counted(kind) => format!("{}_{}", kind.signal().name(), kind.cause().name()),
             What::Established(outcome) => outcome.name().to_owned(),
             What::Packets => "packets".to_owned(),
+            What::State if symptom.rule == Rule::PathDegraded => "resent".to_owned(),
             What::Unresolved | What::State => cause.id.name.replace('-', "_"),
         },
         server: symptom.server,
     }
+}
+
+/// The time at which the failures rose, if no event has their start. The history sees such a fault only once it has risen.
+pub(super) fn of_past(seen: &[Seen]) -> Option<SystemTime> {
+    let rises = seen.iter().filter_map(|of| of.symptom.past?.fails_more);
+    (rises.map(|rise| *rise.after.since).min())
+        .filter(|_| seen.iter().all(|of| of.symptom.is_start_unknown))
 }
 
 /// The start that the history has for these symptoms.
@@ -58,7 +69,7 @@ pub(super) fn remembered(counters: &Counters, seen: &[Seen]) -> Option<SystemTim
         starts.max().into_iter().chain(first).min()
     };
     seen.iter()
-        .filter(|of| !onsets.is_empty() && of.cause.blame > Blame::Undecided)
+        .filter(|of| !onsets.is_empty() && of.cause.blame > Blame::Nobody)
         .filter_map(start)
         .min()
 }

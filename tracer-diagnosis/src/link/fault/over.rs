@@ -1,13 +1,14 @@
 //! Decides whether a fault is over.
 
 use tracer_common::tcp::Outcome;
-use tracer_model::event::{FailureKind, Signal};
+use tracer_model::event::{DropReason, FailureKind, Signal};
 
 use super::Fault;
-use crate::causes::sensitivity::has_got_endpoint;
 use crate::evidence::{Events, Evidence, counters::Counters, failure::median_wait};
-use crate::symptoms::{Symptom, What};
-use crate::thresholds::{CLIENTS_STOPPED, LONGEST_FLAP, OVER_AFTER, PATTERN, PAUSE_VARIES, SAMPLE};
+use crate::symptoms::{Symptom, What, count::is_every_try};
+use crate::thresholds::{
+    CLIENTS_STOPPED, FEW, LONGEST_FLAP, OVER_AFTER, PATTERN, PAUSE_VARIES, SAMPLE,
+};
 
 impl Fault<'_> {
     /// True if the failures have stopped for longer than their pace explains, and calls of the same pods have succeeded since.
@@ -18,7 +19,9 @@ impl Fault<'_> {
                 .symptoms()
                 .all(|of| of.period.is_none_or(|period| period.is_over));
         }
-        if self.symptoms().any(Symptom::is_connecting) {
+        if self.symptoms().any(Symptom::is_connecting)
+            || self.symptoms().all(|of| was_given_up(evidence, of))
+        {
             return false;
         }
         let Some(quiet) = self.last().map(|last| counters.age(last)) else {
@@ -100,4 +103,36 @@ impl Fault<'_> {
 fn has_lost_client(counters: &Counters, symptom: &Symptom) -> bool {
     let mut former = counters.snapshot.addresses.former.iter();
     former.any(|of| Some(&*of.last_owner) == symptom.pod)
+}
+
+/// True for a few tries, none of which has worked since. That somebody stops trying by hand does not show a repair.
+fn was_given_up(evidence: &Evidence, symptom: &Symptom) -> bool {
+    // The server reports an unread request for as long as it is.
+    if symptom.what == What::Established(Outcome::Unread) {
+        return false;
+    }
+    let Some(last) = symptom.packet().filter(|_| symptom.what == What::Packets) else {
+        return symptom.failed < FEW
+            && is_every_try(evidence, symptom)
+            && !has_got_endpoint(evidence, symptom);
+    };
+    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+    let has_worked = flows.any(|flow| {
+        let is_same = match flow.called() {
+            None => Some(&*flow.pod) == symptom.server_pod && Some(flow.address) == last.host(),
+            called => Some(&*flow.pod) == symptom.pod && called == symptom.called,
+        };
+        is_same && flow.traffic.idle_seconds < evidence.counters.age(last.time)
+    });
+    last.opens && !has_worked && !evidence.callers.is_monitor(last)
+}
+
+/// True if a Service had no endpoint for these calls, and has sent a later one to a pod. That one may fail for another reason.
+fn has_got_endpoint(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let was_empty = symptom.called == symptom.server
+        && (symptom.peer().is_some_and(|of| of.no_ready_endpoints)
+            || symptom.mostly(|of| of.drop_reason == Some(DropReason::RefusedAtSocket)));
+    let last = symptom.last();
+    let mut later = (evidence.events.iter().rev()).take_while(|of| Some(of.time) > last);
+    was_empty && later.any(|of| of.backend.is_some() && of.destination == symptom.called)
 }

@@ -127,9 +127,7 @@ fn created(
         Some(Hop::ClientPod | Hop::Name) => symptom.pod.and_then(|pod| workload(directory, pod)),
         _ => None,
     };
-    policy
-        .max(of_hop)
-        .filter(|_| cause.blame > Blame::Undecided)
+    policy.max(of_hop).filter(|_| cause.blame > Blame::Nobody)
 }
 
 fn server<'a>(symptom: &Symptom<'a>) -> Option<&'a str> {

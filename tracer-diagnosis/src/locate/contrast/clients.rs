@@ -112,7 +112,7 @@ impl<'a> Population<'a> {
             None
         } else if self.with_events.contains(pod) {
             // Every observation has the flows of such a pod.
-            Some(node.evidence.lives.flows(pod).any(is_called))
+            Some(node.evidence.rows.flows(pod).any(is_called))
         } else {
             let mut flows = self.connections.of_pod(pod, Side::Client).peekable();
             flows.peek().is_some().then(|| flows.any(is_called))
@@ -178,7 +178,7 @@ pub(super) fn first_seconds<'a>(calls: &[Call<'a, '_>], signal: Signal) -> Optio
         };
         let mut flows = node
             .evidence
-            .lives
+            .rows
             .flows(pod)
             .filter(|flow| flow.side == Side::Client)
             .peekable();

@@ -1,16 +1,20 @@
 //! Faults with few failures. Each recording has a namespace of its own.
 
+use tracer_diagnosis::Health;
+
 use super::*;
 
 const DOWNLOADER: &str = "pod=s123/client-848dd8c96d-s5cbg";
 
 #[test]
-fn three_calls_to_a_node_port_count_only_for_their_service() {
+fn three_calls_to_a_node_port_count_for_their_service_and_its_namespace() {
     let cluster = Cluster::load("node-port-policy");
     let verdict = cluster.ask("service=s111/web\nabout pod=s111/web-58f7cd8ccd-5j9sh");
     assert_eq!(causes(&verdict), ["network-policy"]);
     assert!(verdict.sentences[0].contains("s111/old-isolation"));
-    assert!(cluster.ask("namespace=s111").has_no_fault());
+    let wide = cluster.ask("namespace=s111");
+    assert_eq!(causes(&wide), ["network-policy"]);
+    assert_eq!(wide.health, Health::FailsElsewhere);
 }
 
 #[test]
@@ -38,10 +42,9 @@ fn one_call_by_hand_is_explained() {
     ] {
         let verdict = cluster.ask(&format!("service=s901/{about}"));
         assert_eq!(causes(&verdict), [cause], "{about}");
-        assert!(
-            !verdict.has_no_fault() && !verdict.findings[0].is_over,
-            "{about}"
-        );
+        assert!(!verdict.findings[0].is_over, "{about}");
+        // A pod's single connect is no outage.
+        assert_eq!(verdict.has_no_fault(), about.ends_with('p'), "{about}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Clients that wait on open connections.
 
+use tracer_diagnosis::Health;
+
 use super::*;
 
 /// Clients on node1 have each waited 40 s on one connection to port 6443. Servers are named `BEHAVIOUR-NODE`.
@@ -15,10 +17,7 @@ fn check(mut cluster: Cluster, servers: &[&str], expected: &[&str], words: &str)
                 .find(|name| name.starts_with(&format!("{way}-{server}")));
             let verdict = cluster.ask(&format!("pod=s881/{}", client.unwrap()));
             let text = text(&verdict);
-            let mut found = causes(&verdict);
-            // A wait behind a Service is followed to its server, and then gets this note.
-            found.retain(|cause| way == "direct" || *cause != "one-way-client");
-            assert_eq!(found, expected, "{text}");
+            assert_eq!(causes(&verdict), expected, "{text}");
             assert!(text.contains(words), "{text}");
         }
     }
@@ -70,12 +69,28 @@ fn the_next_node_is_blamed_only_if_requests_are_not_acknowledged() {
 
 /// Without the `silent` events, as on any other port.
 #[test]
-fn a_long_poll_is_fine_before_its_server_has_a_name() {
+fn a_long_poll_is_no_outage_before_its_server_has_a_name() {
     let cluster = Cluster::load(RECORDING).events("node1", |event| {
         event["peer"] = json!({"range_node": "node2"});
         event["result"] != "silent"
     });
-    check(cluster, &["reads-2"], &[], "has waited");
+    for (client, health, words) in [
+        (
+            "direct-reads-2-75478f8c8d-dzds9",
+            Health::Fine,
+            "has waited",
+        ),
+        (
+            "service-reads-2-64467657c9-gk5qw",
+            Health::Warning,
+            "whether this is a long poll",
+        ),
+    ] {
+        let verdict = cluster.ask(&format!("pod=s881/{client}"));
+        let text = text(&verdict);
+        assert_eq!(verdict.health, health, "{text}");
+        assert!(verdict.has_no_fault() && text.contains(words), "{text}");
+    }
 }
 
 #[test]
@@ -97,8 +112,9 @@ fn a_silence_is_not_over_while_its_connection_is_reported_as_stalled() {
 fn a_service_is_not_blamed_for_an_old_connection_to_a_deleted_pod() {
     let verdict = Cluster::load("connection-outlives-pod").ask("pod=s911/client-798858c6b8-cdknf");
     let text = text(&verdict);
-    assert_eq!(causes(&verdict)[0], "deleted-pod", "{text}");
-    assert!(text.contains("connect again"), "{text}");
+    assert_eq!(causes(&verdict), ["deleted-pod", "no-route"], "{text}");
+    let findings = json!(verdict.findings).to_string();
+    assert!(findings.contains("connect again"), "{findings}");
 }
 
 /// One connect has three events so far.
@@ -138,20 +154,15 @@ fn a_connect_that_waits_keeps_its_cause_if_its_last_report_lacks_the_endpoints()
 }
 
 #[test]
-fn a_long_poll_at_a_node_is_fine_whether_or_not_that_node_answers() {
+fn a_long_poll_at_a_node_is_a_warning_whether_or_not_that_node_answers() {
     let cluster = Cluster::load("long-poll-at-host-pod");
     let without_server = (cluster.clone()).without("node2", "its agent is of an older release");
-    for (cluster, words) in [
-        (cluster, "the server's node shows no fault"),
-        (without_server, "only the server's node can show"),
-    ] {
+    for cluster in [cluster, without_server] {
         let verdict = cluster.ask("pod=s20100/client3-58576f858-nr5pg");
-        assert_eq!(causes(&verdict), ["one-way-client"], "{}", text(&verdict));
-        assert!(
-            verdict.findings[0].why.contains(words),
-            "{}",
-            text(&verdict)
-        );
+        let text = text(&verdict);
+        assert_eq!(verdict.health, Health::Warning, "{text}");
+        assert_eq!(causes(&verdict), ["unknown"], "{text}");
+        assert!(text.contains("whether this is a long poll"), "{text}");
     }
 }
 

@@ -48,6 +48,7 @@ fn simulated(nodes: u16, link: impl Fn([u16; 2]) -> Link) -> Vec<String> {
             };
             let resent = (0..100).filter(|_| random.random_bool(loss)).count() as u64;
             Some(Flow {
+                past: None,
                 pod: format!("shop/server-{node}-{pod}"),
                 pod_replaced: false,
                 side: Side::Server,

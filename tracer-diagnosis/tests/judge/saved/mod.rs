@@ -5,7 +5,6 @@ mod cards;
 mod chains;
 mod changes;
 mod contrast;
-mod excuses;
 mod few_failures;
 mod hangs;
 mod lifecycle;
@@ -20,6 +19,7 @@ mod silent_node;
 mod states;
 mod subjects;
 mod traffic;
+mod what_counts;
 
 use std::fs::File;
 

@@ -65,27 +65,6 @@ fn keepalives_are_suggested_only_if_the_lost_connections_were_idle() {
     }
 }
 
-/// A network plugin may delete the entries of a pod that it removes.
-#[test]
-fn entries_that_go_missing_when_their_pod_is_deleted_are_no_fault() {
-    let mut cluster = Cluster::load("short-requests-reset").events("node1", |event| {
-        if event["untracked"] == true {
-            event["time"] = "2027-01-01T09:54:10Z".into();
-        }
-        true
-    });
-    assert_eq!(causes(&cluster.ask(DELETED)), [MISSING]);
-    for (deleted, health) in [
-        ("09:54:09", Health::Warning),
-        ("09:54:19", Health::FailsElsewhere),
-    ] {
-        cluster.snapshot("node1")["node_facts"]["lifecycle"]["pods"][0]["deleted"] =
-            format!("2027-01-01T{deleted}Z").into();
-        let verdict = cluster.ask(DELETED);
-        assert_eq!(verdict.health, health, "{}", text(&verdict));
-    }
-}
-
 #[test]
 fn a_fine_verdict_shows_the_resets_of_idle_connections() {
     let verdict = load("idle-connections-reset").verdict().unwrap();
@@ -98,14 +77,16 @@ fn a_fine_verdict_shows_the_resets_of_idle_connections() {
 fn a_cut_download_has_the_time_limit_and_is_not_taken_for_a_later_request() {
     let verdict = Cluster::load("download-cut").ask("namespace=s601");
     assert_eq!(causes(&verdict), ["closed-before-answer"]);
-    let text = text(&verdict);
-    assert!(text.contains("6.0 s") && !text.contains("reused"), "{text}");
+    assert_eq!(verdict.health, Health::Warning);
+    let finding = json!(verdict.findings[0]).to_string();
+    assert!(verdict.findings[0].why.contains("6.0 s"), "{finding}");
+    assert!(!finding.contains("reused"), "{finding}");
 }
 
 /// On a busy node, the login can take longer than the pause before the goodbye.
 #[test]
 fn a_reset_after_the_clients_goodbye_hits_no_connection_in_use() {
-    for is_announced in [true, false] {
+    for (is_announced, health) in [(true, Health::Fine), (false, Health::Warning)] {
         let mut answers = load("pooler-resets-after-goodbye");
         for node in &mut answers.observations {
             for event in &mut node.observation.events {
@@ -115,6 +96,6 @@ fn a_reset_after_the_clients_goodbye_hits_no_connection_in_use() {
                 }
             }
         }
-        assert_eq!(answers.verdict().unwrap().has_no_fault(), is_announced);
+        assert_eq!(answers.verdict().unwrap().health, health);
     }
 }

@@ -138,7 +138,7 @@ fn later_drops_from_the_same_port_do_not_explain_earlier_timeouts() {
     let findings = load("dns-pods-killed-in-turn").verdict().unwrap().findings;
     let serious = findings
         .iter()
-        .filter(|finding| finding.weight > Weight::Few);
+        .filter(|finding| finding.weight > Weight::Noted);
     let causes: Vec<_> = serious.map(|finding| finding.cause).collect();
     assert_eq!(causes, ["container-out-of-memory"]);
 }

@@ -26,7 +26,7 @@ fn a_workload_and_its_service_include_deleted_pods() {
     assert_eq!(ask(name, &pod).health, Health::Fine);
     for subject in [workload, &format!("service=s417/webhook {workload}")] {
         let verdict = ask(name, &format!("{subject} {pod}"));
-        assert_eq!(verdict.health, Health::FailsElsewhere, "{subject}");
+        assert_eq!(verdict.health, Health::Warning, "{subject}");
         assert_eq!(verdict.findings[0].cause, "closed-before-answer");
         assert_eq!(verdict.pod, None, "the present pod has lost nothing");
     }

@@ -179,6 +179,14 @@ impl Redactor {
             (_, "selector" | "labels") => self.name("label", text),
             (_, "workloads") => self.name("workload", text),
             ("object", "workload") => self.namespaced("workload", text),
+            (_, "declared_on") => match text.split_once(' ') {
+                Some(("namespace", name)) => format!("namespace {}", self.name("ns", name)),
+                Some((
+                    kind @ ("pod" | "deployment" | "statefulset" | "daemonset" | "job" | "cronjob"),
+                    name,
+                )) => format!("{kind} {}", self.namespaced("workload", name)),
+                _ => self.name("name", text),
+            },
             (_, "target") => self.name("port", text),
             (_, "ports") if text.split_once('/').is_some_and(is_port) => text.to_owned(),
             (_, "container" | "containers") => self.name("container", text),

@@ -13,7 +13,7 @@ use super::Raw;
 use crate::{
     directory::Directory,
     event::{Details, Event, question::REDACTED},
-    facts::NameFacts,
+    facts::{Expectations, NameFacts},
     snapshot::Snapshot,
 };
 
@@ -62,6 +62,13 @@ pub fn dns_names(raw: &mut Raw) -> Result<()> {
         let mut facts: NameFacts = serde_json::from_value(names.take())?;
         facts.redact();
         *names = serde_json::to_value(facts)?;
+        raw.snapshot = snapshot.to_string();
+    }
+    if let Some(expected) = snapshot.pointer_mut("/node_facts/expected") {
+        let mut declared: Expectations = serde_json::from_value(expected.take())?;
+        let entries = declared.0.iter_mut().flat_map(|of| &mut of.entries);
+        entries.for_each(|entry| entry.patterns.fill(REDACTED.to_owned()));
+        *expected = serde_json::to_value(declared)?;
         raw.snapshot = snapshot.to_string();
     }
     if (snapshot.as_object_mut()).is_some_and(|fields| fields.remove("looked_up").is_some()) {

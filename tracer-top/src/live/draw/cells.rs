@@ -106,6 +106,17 @@ pub(super) fn columns(list: List, is_of_one_node: bool) -> Vec<Spec> {
     all
 }
 
+/// The columns of a list from metrics. The cause is last, because it is a sentence.
+pub(super) fn of_metrics(titles: &[&'static str], rows: &[&Entry]) -> Vec<Spec> {
+    let figure = |(at, title): (usize, &&'static str)| {
+        let cells = rows.iter().filter_map(|of| of.cells.get(at));
+        let width = cells.map(String::len).max().unwrap_or(0).min(12);
+        spec(Field::Metric(at), title, width.max(title.len()), 2)
+    };
+    let figures = titles.iter().enumerate().map(figure);
+    figures.chain([spec(Field::Cause, "CAUSE", 5, 1)]).collect()
+}
+
 pub(super) const fn tone(state: State) -> Tone {
     match state {
         State::Failing => Tone::Bad,
@@ -154,6 +165,7 @@ pub(super) fn cell<'a>(entry: &Entry, spec: &Spec, all_failed: u64, theme: Theme
             Some(row) => of_row(row, column),
             None => ("-".into(), Tone::Plain),
         },
+        Field::Metric(at) => (entry.cells.get(at).cloned().unwrap_or_default(), own),
         Field::Worst | Field::Name => (String::new(), Tone::Plain),
     };
     let text = match spec.field {

@@ -30,14 +30,22 @@ pub(super) fn draw(frame: &mut Frame, area: Rect, state: &Top, theme: Theme) {
     };
     let events = state.visible_events();
     let lines = match state.find(opened) {
-        Some(entry) => text(state, overview, entry, &events, area, theme),
+        Some(entry) => match &overview.verdict {
+            Some(verdict) => text(state, verdict, entry, &events, area, theme),
+            None => of_metrics(state, overview, entry, area, theme),
+        },
         None if opened.list == List::Findings => vec![Line::raw("  this finding has ended")],
         None => vec![Line::raw(
             "  it has no figures any more: it is gone, or the agent restarted",
         )],
     };
     // The events get a fifth of the page, and what the text does not need.
-    let below = (area.height / 5).max(2);
+    let has_events = overview.metrics.is_none();
+    let below = if has_events {
+        (area.height / 5).max(2)
+    } else {
+        0
+    };
     let height = usize::from(area.height.saturating_sub(1 + below)).min(lines.len());
     let hidden = lines.len() - height;
     state.hidden_lines.set(hidden);
@@ -62,12 +70,47 @@ pub(super) fn draw(frame: &mut Frame, area: Rect, state: &Top, theme: Theme) {
     let shown = lines.into_iter().skip(first);
     let title = rule(title, area.width, theme);
     put(frame, above, [title].into_iter().chain(shown).collect());
-    last_failures(frame, below, &events, theme);
+    if has_events {
+        last_failures(frame, below, &events, theme);
+    }
+}
+
+/// The reason, all figures and the details of a row from metrics.
+fn of_metrics<'a>(
+    state: &Top,
+    overview: &Overview,
+    entry: &Entry,
+    area: Rect,
+    theme: Theme,
+) -> Vec<Line<'a>> {
+    let width = usize::from(area.width).min(WIDEST);
+    let mut lines = Vec::new();
+    let mut say = |text: &str, tone: Tone| lines.extend(labelled(" ", text, tone, width, theme));
+    if !entry.cause.is_empty() {
+        say(&entry.cause, tone(entry.state));
+    }
+    let titles = overview
+        .metrics
+        .iter()
+        .flat_map(|of| of.columns(state.list));
+    let figures = titles.zip(&entry.cells);
+    let figures = figures.map(|(title, cell)| format!("{title} {cell}"));
+    say(&figures.collect::<Vec<_>>().join(", "), Tone::Plain);
+    for line in &entry.details {
+        say(line, Tone::Plain);
+    }
+    if state.awaits_pods() {
+        say("its pods come with the next figures", Tone::Faint);
+    }
+    for note in &overview.notes {
+        say(note, Tone::Warn);
+    }
+    lines
 }
 
 fn text<'a>(
     state: &Top,
-    overview: &Overview,
+    verdict: &Verdict,
     entry: &Entry,
     events: &[&Logged],
     area: Rect,
@@ -77,10 +120,7 @@ fn text<'a>(
     let mut lines = Vec::new();
     let mut say = |text: &str, tone: Tone| lines.extend(labelled(" ", text, tone, width, theme));
     if state.list != List::Findings {
-        say(
-            &summary(entry, overview.verdict.window_seconds),
-            Tone::Plain,
-        );
+        say(&summary(entry, verdict.window_seconds), Tone::Plain);
     }
     if let Some(why) = &entry.silence {
         say(&format!("No answer: {why}"), Tone::Warn);
@@ -89,7 +129,7 @@ fn text<'a>(
     let of_pod = state.open_pod().zip(state.node()).map(|(pod, node)| {
         tracer_diagnosis::judge(&node.snapshot, state.events().failures(), Some(pod))
     });
-    let verdict = of_pod.as_ref().unwrap_or(&overview.verdict);
+    let verdict = of_pod.as_ref().unwrap_or(verdict);
     let findings: Vec<&Finding> = match &of_pod {
         Some(verdict) => verdict.findings.iter().collect(),
         None => entry

@@ -4,7 +4,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Modifier;
 use ratatui::text::{Line, Span};
 use tracer_diagnosis::{
-    Health,
+    Health, Verdict,
     words::{clock, count, counted, share, span},
 };
 use tracer_model::text::printable;
@@ -52,7 +52,7 @@ pub(super) fn lines<'a>(state: &Top, theme: Theme, area: Rect) -> Vec<Line<'a>> 
         _ => 6,
     };
     lines.extend(verdict(state, overview, theme, width, most));
-    let tabs = (area.height >= LOW).then(|| tabs(state, theme));
+    let tabs = (area.height >= LOW && overview.metrics.is_none()).then(|| tabs(state, theme));
     let below = 1 + usize::from(area.height / 3).max(3) + tabs.iter().len();
     let free = usize::from(area.height).saturating_sub(below + lines.len());
     let mut trouble = overview.notes.clone();
@@ -117,7 +117,7 @@ fn title<'a>(state: &Top, overview: &Overview, theme: Theme) -> Line<'a> {
         }
         _ => Span::styled("live", theme.style(Tone::Good)),
     };
-    let now = overview.verdict.time;
+    let now = overview.time;
     // The time of a recording needs its date.
     let day = if state.origin == Origin::Recording {
         Time::default()
@@ -153,7 +153,7 @@ fn title<'a>(state: &Top, overview: &Overview, theme: Theme) -> Line<'a> {
     Line::from(vec![
         Span::styled(" tracer top ", theme.style(Tone::Title)),
         Span::styled(
-            printable(overview.subject()).into_owned(),
+            printable(&overview.subject).into_owned(),
             theme.style(Tone::Plain).add_modifier(Modifier::BOLD),
         ),
         Span::raw("  "),
@@ -174,27 +174,30 @@ fn verdict<'a>(
     width: usize,
     most: usize,
 ) -> Vec<Line<'a>> {
-    let (word, tone) = match overview.verdict.health {
-        Health::Unknown if !overview.verdict.watched.is_complete() => ("BLIND", Tone::Warn),
-        Health::Unknown => ("IDLE", Tone::Warn),
-        Health::Fine => ("FINE", Tone::Good),
-        Health::FailsElsewhere => ("FAILS", Tone::Warn),
-        Health::Warning => ("WARN", Tone::Warn),
-        Health::Sick => ("SICK", Tone::Bad),
+    let mut nodes = overview.list(List::Nodes).iter();
+    let (word, tone) = match &overview.verdict {
+        Some(verdict) => health(verdict),
+        None if nodes.any(|of| of.state != State::Healthy) => ("ODD", Tone::Bad),
+        // Nodes that are alike may all fail.
+        None => ("ALIKE", Tone::Title),
     };
     // The figures are old, so the current state is unknown.
     let word = format!(" {}{word} ", if theme.old { "WAS " } else { "" });
     let width = width.saturating_sub(word.len() + 3);
-    let mut lines = match overview.list(List::Findings) {
-        _ if state.node().is_none() || state.list == List::Findings => {
-            wrap(&summary(overview), width)
+    let mut lines = match (&overview.verdict, overview.list(List::Findings)) {
+        (None, _) => {
+            let summary = overview.metrics.as_ref().map(|of| of.summary.as_str());
+            wrap(&printable(summary.unwrap_or_default()), width)
         }
-        all if overview.verdict.has_no_fault() || all.is_empty() => {
-            let all_clear = overview.verdict.all_clear.first();
+        (Some(verdict), _) if state.node().is_none() || state.list == List::Findings => {
+            wrap(&summary(overview, verdict.window_seconds), width)
+        }
+        (Some(verdict), all) if verdict.has_no_fault() || all.is_empty() => {
+            let all_clear = verdict.all_clear.first();
             wrap(&printable(all_clear.map_or("", String::as_str)), width)
         }
-        [only] => wrap(&with_evidence(overview, only), width),
-        all => headlines(overview, all, most),
+        (_, [only]) => wrap(&with_evidence(overview, only), width),
+        (_, all) => headlines(overview, all, most),
     };
     if lines.len() > most {
         let rest = lines.split_off(most - 1).join(" ");
@@ -213,6 +216,17 @@ fn verdict<'a>(
         ])
     };
     lines.into_iter().enumerate().map(line).collect()
+}
+
+fn health(verdict: &Verdict) -> (&'static str, Tone) {
+    match verdict.health {
+        Health::Unknown if !verdict.watched.is_complete() => ("BLIND", Tone::Warn),
+        Health::Unknown => ("IDLE", Tone::Warn),
+        Health::Fine => ("FINE", Tone::Good),
+        Health::FailsElsewhere => ("FAILS", Tone::Warn),
+        Health::Warning => ("WARN", Tone::Warn),
+        Health::Sick => ("SICK", Tone::Bad),
+    }
 }
 
 /// A single finding has space for its evidence, such as who fills the table.
@@ -252,16 +266,15 @@ fn headlines(overview: &Overview, all: &[Entry], most: usize) -> Vec<String> {
 }
 
 /// How much fails, and whether it gathers on a node.
-fn summary(overview: &Overview) -> String {
+fn summary(overview: &Overview, window: f64) -> String {
     let nodes = overview.list(List::Nodes);
     let sum =
         |part: fn(&Entry) -> Share| nodes.iter().map(part).fold(Share::default(), Share::plus);
     let (calls, pods) = (sum(Entry::calls), sum(|of| of.pods));
     let mut text = format!(
-        "{} of {} failed in {:.0} s",
+        "{} of {} failed in {window:.0} s",
         count(calls.failed),
         counted(calls.all, "call", "calls"),
-        overview.verdict.window_seconds
     );
     let failing = nodes.iter().filter(|of| of.state == State::Failing);
     let worst = failing.max_by_key(|of| of.calls().failed);

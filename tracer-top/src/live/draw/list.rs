@@ -100,6 +100,7 @@ pub(super) fn headline(overview: &Overview, entry: &Entry) -> String {
         (Some(finding), _) if finding.is_over => format!("{} (over)", finding.headline),
         (Some(finding), _) => finding.headline.clone(),
         (None, Some(why)) => format!("No answer: {why}"),
+        (None, None) if overview.metrics.is_some() => entry.cause.clone(),
         (None, None) => String::new(),
     };
     printable(&text).into_owned()
@@ -116,7 +117,10 @@ fn layout(state: &Top, rows: &[&Entry], screen: usize) -> Layout {
         List::Workloads | List::Pods => (30, 25),
     };
     let mut name = whole_name.min(screen * part / 100).max(LEAST_NAME);
-    let mut all = cells::columns(state.list, state.is_of_one_node());
+    let mut all = match state.overview().and_then(|of| of.metrics.as_ref()) {
+        Some(metrics) => cells::of_metrics(metrics.columns(state.list), rows),
+        None => cells::columns(state.list, state.is_of_one_node()),
+    };
     all.retain(|of| of.field != Field::Trend || state.origin != Origin::Recording);
     for spec in &mut all {
         match spec.field {
@@ -163,6 +167,10 @@ fn no_rows(state: &Top, overview: &Overview) -> &'static str {
         List::Findings if overview.list(List::Findings).is_empty() => {
             "  no finding; the keys 2, 3 and 4 show the nodes, workloads and pods"
         }
+        List::Pods if state.awaits_pods() => "  asking for its pods",
+        List::Pods if overview.metrics.is_some() && overview.list(List::Pods).is_empty() => {
+            "  no pod fails"
+        }
         list if overview.list(list).is_empty() => "  no pod has had traffic yet",
         _ if !state.row_filter.is_empty() => "  no row matches the filter (Esc clears it)",
         _ if state.hide_healthy => "  every row is healthy (h shows them)",
@@ -174,7 +182,10 @@ fn title<'a>(state: &Top, overview: &Overview, rows: &[&Entry], theme: Theme) ->
     let all = overview.list(state.list);
     let number = |is_so: fn(&Entry) -> bool| all.iter().filter(|of| is_so(of)).count() as u64;
     let (deleted, omitted) = match state.list {
-        List::Findings => (0, overview.verdict.findings_omitted as u64),
+        List::Findings => {
+            let verdict = overview.verdict.as_ref();
+            (0, verdict.map_or(0, |of| of.findings_omitted as u64))
+        }
         List::Nodes => (0, 0),
         List::Workloads => (number(|of| of.is_deleted), 0),
         List::Pods => (number(|of| of.is_deleted), overview.pods_omitted),
@@ -230,7 +241,7 @@ fn title<'a>(state: &Top, overview: &Overview, rows: &[&Entry], theme: Theme) ->
         add(state.list == List::Pods, rate, Tone::Plain);
     }
     let (sort, is_reversed) = state.sort();
-    let orders = Field::orders(state.list, state.is_of_one_node());
+    let orders = state.orders();
     let order = match orders.iter().find(|(field, _)| *field == sort) {
         Some((Field::Worst, _)) | None => "worst first".to_owned(),
         Some((_, name)) => format!("by {name}"),
@@ -278,13 +289,9 @@ fn head<'a>(layout: &Layout, state: &Top, theme: Theme) -> Line<'a> {
 }
 
 fn mark<'a>(overview: &Overview, entry: &Entry, theme: Theme) -> Span<'a> {
-    let age = entry.since.map(|since| {
-        overview
-            .verdict
-            .time
-            .duration_since(since)
-            .unwrap_or_default()
-    });
+    let age = entry
+        .since
+        .map(|since| overview.time.duration_since(since).unwrap_or_default());
     let sign = match entry.state {
         State::Failing if age.is_some_and(|age| age.as_secs() < NEW) => theme.sign("★ ", "* "),
         State::Failing => theme.sign("● ", "! "),

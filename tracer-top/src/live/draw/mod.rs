@@ -45,6 +45,9 @@ const HELP: [(&str, &str); 18] = [
     ("TREND", "FAIL% since top started, 5 s for each cell"),
 ];
 
+/// The keys and the columns that a view of metrics lacks.
+const NOT_IN_METRICS: [&str; 8] = ["1 2 3 4, Tab", "n", "e", "c", "R", "x, R", "FAIL%", "TREND"];
+
 /// Draws the whole screen.
 pub(super) fn draw(frame: &mut Frame, state: &Top, theme: Theme) {
     if widgets::is_too_small(frame) {
@@ -57,7 +60,8 @@ pub(super) fn draw(frame: &mut Frame, state: &Top, theme: Theme) {
     };
     state.columns.set(area.width.into());
     let head = head::lines(state, theme, area);
-    let tall = area.height >= HEIGHT_FOR_EVENTS && state.page == Page::List;
+    let has_events = state.origin != Origin::Metrics;
+    let tall = area.height >= HEIGHT_FOR_EVENTS && state.page == Page::List && has_events;
     let [top, middle, below, bottom] = Layout::vertical([
         Constraint::Length(head.len() as u16),
         Constraint::Min(3),
@@ -94,7 +98,12 @@ pub(super) fn draw(frame: &mut Frame, state: &Top, theme: Theme) {
             theme.sign("│ in a bar", "| in a bar"),
             "gc_thresh1, gc_thresh2; its end is gc_thresh3",
         );
-        let keys = [&HELP[..], &[marks, others, thresholds]].concat();
+        let mut keys = [&HELP[..], &[marks, others, thresholds]].concat();
+        if state.origin == Origin::Metrics {
+            keys.truncate(HELP.len());
+            keys.retain(|(key, _)| !NOT_IN_METRICS.contains(key));
+            keys.push(("x", "save the figures as JSON"));
+        }
         widgets::help(frame, area, 68, &keys, theme);
     }
 }
@@ -116,7 +125,12 @@ fn keys(state: &Top) -> Vec<(&'static str, &'static str)> {
     match state.page {
         Page::List => {
             keys.extend(state.within.is_some().then_some(back));
-            keys.extend([("Enter", "verdict"), events, filter, ("s", "sort"), freeze]);
+            let page = if state.origin == Origin::Metrics {
+                "details"
+            } else {
+                "verdict"
+            };
+            keys.extend([("Enter", page), events, filter, ("s", "sort"), freeze]);
             keys.extend([healthy, ("r", "reverse")]);
         }
         Page::Detail => {
@@ -140,6 +154,7 @@ fn keys(state: &Top) -> Vec<(&'static str, &'static str)> {
     }
     keys.extend((state.origin != Origin::Recording).then_some(("R", "record")));
     keys.push(("x", "export"));
+    keys.retain(|(key, _)| state.origin != Origin::Metrics || !NOT_IN_METRICS.contains(key));
     keys
 }
 

@@ -85,7 +85,7 @@ impl KubernetesEvents {
 
     /// Runs until the task is aborted.
     pub async fn run(mut self, engine: Arc<Engine>, history: Arc<History>) {
-        let mut events = engine.follow(None).without_protocol_errors();
+        let mut events = engine.follow(None);
         let mut failing = FailingPods::default();
         let mut counted: Option<Instant> = None;
         let mut pause = INTERVAL;

@@ -36,7 +36,7 @@ async fn why(history: Option<Value>, arguments: &[&str]) -> String {
         panic!("not why");
     };
     let config = WhyConfig::new(&args, &File::default()).unwrap();
-    let answer = answer(&config, None).await;
+    let answer = answer(&config, None, &mut false).await;
     answer.unwrap_or_else(|error| format!("{error:#}").replace(&address, "AGENT"))
 }
 

@@ -108,7 +108,7 @@ impl ActiveFinding {
 
     /// What has failed so far. It is an end if the failures had stopped at the last look.
     pub fn so_far(&self, looked: Moment) -> Option<Record> {
-        self.sum_up(if !self.is_excused && self.has_stopped(looked) {
+        self.sum_up(if self.has_stopped(looked) {
             Change::Ended
         } else {
             Change::Changed

@@ -207,38 +207,3 @@ fn a_fault_of_several_pods_goes_on_when_one_is_recreated() {
         [("shop/a".into(), 100)].into()
     );
 }
-
-#[test]
-fn a_finding_is_not_resolved_while_its_calls_fail_with_an_excuse() {
-    for (seconds, pod, still_fails, expected) in [
-        (2, "shop/a", true, None),
-        (10, "shop/a", true, Some(Change::Changed)),
-        (2, "shop/a", false, Some(Change::Ended)),
-        (10, "shop/a", false, Some(Change::Ended)),
-        (2, "shop/b", true, Some(Change::Ended)),
-        (10, "shop/b", true, Some(Change::Ended)),
-    ] {
-        let state = |node: &Node| node.tracker.so_far().next().map(|of| of.entry.change);
-        let mut node = Node::new();
-        node.looks(seconds, |node| {
-            vec![refused(node, &["shop/a"], "deleted-pod", "db")]
-        });
-        let calls = FailingCalls {
-            pod: pod.to_owned(),
-            ..FailingCalls::default()
-        };
-        for _ in 0..10 {
-            let last = if still_fails {
-                node.now()
-            } else {
-                day(seconds - 1)
-            };
-            node.excused.insert(calls.clone(), last);
-            node.look(Vec::new());
-        }
-        assert_eq!(state(&node), expected, "{seconds} {pod} {still_fails}");
-        node.excused.clear();
-        node.look(Vec::new());
-        assert_eq!(state(&node), expected.map(|_| Change::Ended));
-    }
-}

@@ -99,7 +99,7 @@ fn each_recorded_fault_takes_its_start_from_the_history_and_keeps_its_cause() {
                 (after.cause, after.weight),
                 "{name}"
             );
-            if before.since.is_some() && before.weight > Weight::Few {
+            if before.since.is_some() && before.weight > Weight::Noted {
                 assert_eq!(
                     after.since,
                     Time::from(long_ago).known(),

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use super::{columns::sorted, json, pods::NodePods, ranking::Cluster, text};
+use super::{columns::sorted, json, live, pods::NodePods, ranking::Cluster, text};
 use crate::config::NodeColumn;
 use crate::promql::{self, Answers};
+use tracer_model::time::Time;
 use tracer_top::plain::assert_plain;
 
 const RANGE: Duration = Duration::from_mins(5);
@@ -50,6 +51,7 @@ pub(crate) fn prometheus(bytes: &[u8]) -> bool {
     ] {
         serde_json::to_string(&json).expect("it is JSON");
     }
-    super::live::fuzz::prometheus(&cluster, &pods);
+    let overview = live::overview(BASE, RANGE, Time::default(), &cluster, Some(&pods));
+    tracer_top::live::fuzz::metrics(overview);
     true
 }

@@ -1,5 +1,5 @@
 //! `tracer top --prometheus`: all nodes of a cluster, the oddest first. A Prometheus has the figures ([`source`]).
-//! They are compared with each other ([`ranking`], [`score`]) and shown as text ([`text`]) or in the live view
+//! They are compared with each other ([`ranking`], [`score`]) and shown as text ([`text`]) or sent to the live view
 //! ([`live`]).
 
 mod columns;
@@ -19,7 +19,6 @@ mod text;
 
 use anyhow::Result;
 use tokio::time::{MissedTickBehavior, interval};
-use tracer_diagnosis::words::counted;
 use tracer_model::text::plain_json;
 
 use self::columns::sorted;
@@ -38,7 +37,7 @@ pub(super) async fn run(
     let source = Source::new(config)?;
     if !top.once && config.output == OutputFormat::Text && is_interactive() {
         drop(output);
-        return live::run(config, top.color, &source, signals).await;
+        return live::run(config, top.color, source, signals).await;
     }
     let (result, signalled) = tokio::select! {
         result = print(config, top.once, &source, &output) => (result, false),
@@ -76,24 +75,11 @@ async fn one(config: &ClusterConfig, source: &Source) -> Result<String> {
             text::nodes(base, range, &cluster, &rows)
         });
     };
-    let node = cluster.nodes.iter().find(|node| node.name == *name);
-    if node.is_none() {
-        let known: Vec<&str> = cluster
-            .nodes
-            .iter()
-            .take(10)
-            .map(|node| node.name.as_str())
-            .collect();
-        anyhow::bail!(
-            "{base} knows no node {name:?}; it knows {}, such as {}",
-            counted(cluster.nodes.len() as u64, "node", "nodes"),
-            tracer_model::text::printable(&known.join(", "))
-        );
-    }
+    let node = cluster.node(name, base)?;
     let pods = source.pods(name).await?;
     Ok(if json {
-        plain_json(format!("{}\n", json::pods(base, range, node, &pods)))
+        plain_json(format!("{}\n", json::pods(base, range, Some(node), &pods)))
     } else {
-        text::pods(base, range, node, &pods)
+        text::pods(base, range, Some(node), &pods)
     })
 }

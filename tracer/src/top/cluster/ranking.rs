@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use tracer_common::tcp::Outcome;
+use tracer_diagnosis::words::counted;
+use tracer_model::text::printable;
 
 use super::node::{Finding, Node, NodeState, Nodes, Signal};
 use super::peers;
@@ -75,6 +77,19 @@ impl Cluster {
             nodes,
             spreads,
             warnings,
+        })
+    }
+
+    /// The node with this name. The error names the server `base`.
+    pub fn node(&self, name: &str, base: &str) -> Result<&Node> {
+        let node = self.nodes.iter().find(|node| node.name == name);
+        node.with_context(|| {
+            let known = self.nodes.iter().take(10).map(|node| node.name.as_str());
+            format!(
+                "{base} knows no node {name:?}; it knows {}, such as {}",
+                counted(self.nodes.len() as u64, "node", "nodes"),
+                printable(&known.collect::<Vec<_>>().join(", "))
+            )
         })
     }
 }

@@ -68,8 +68,8 @@ pub(super) fn pods(base: &str, range: Duration, node: Option<&Node>, pods: &Node
     if pods.failing.is_empty() {
         writeln!(out, "no pod fails; {well} had traffic").expect("a String takes every text");
     } else {
-        let head = POD_COLUMNS.map(|(name, _)| name.to_owned()).to_vec();
-        let rows = pods.failing.iter().map(pod_cells);
+        let head = POD_COLUMNS.map(str::to_owned).to_vec();
+        let rows = pods.failing.iter().map(|pod| Vec::from(pod_cells(pod)));
         table(&mut out, head, rows, &[0, 1, 4, 7, 12]);
         writeln!(out, "{well} other pods are healthy").expect("a String takes every text");
     }
@@ -96,26 +96,26 @@ pub(super) fn pods(base: &str, range: Duration, node: Option<&Node>, pods: &Node
     out
 }
 
-/// The columns of the table of pods, with their width in the live view.
-pub(super) const POD_COLUMNS: [(&str, usize); 14] = [
-    ("NAMESPACE", 0),
-    ("POD", 0),
-    ("LOOKUPS", 8),
-    ("DNS-FAILED%", 5),
-    ("MAIN-CAUSE", 20),
-    ("CONNECTS", 8),
-    ("CONNECT-FAILED%", 5),
-    ("MAIN-RESULT", 11),
-    ("REFUSED", 7),
-    ("NEIGH-ENTRIES", 6),
-    ("RESENT", 7),
-    ("DROPS", 7),
-    ("MAIN-REASON", 18),
-    ("NAME%", 5),
+/// The columns of the table of pods.
+const POD_COLUMNS: [&str; 14] = [
+    "NAMESPACE",
+    "POD",
+    "LOOKUPS",
+    "DNS-FAILED%",
+    "MAIN-CAUSE",
+    "CONNECTS",
+    "CONNECT-FAILED%",
+    "MAIN-RESULT",
+    "REFUSED",
+    "NEIGH-ENTRIES",
+    "RESENT",
+    "DROPS",
+    "MAIN-REASON",
+    "NAME%",
 ];
 
 /// The cells of a row, in the order of [`POD_COLUMNS`].
-pub(super) fn pod_cells(pod: &Pod) -> Vec<String> {
+pub(super) fn pod_cells(pod: &Pod) -> [String; 14] {
     let whole = |n: f64| format!("{:.0}", n + 0.0); // no "-0"
     // For a single pod, a few attempts are enough.
     let share = |attempts: &Attempts| {
@@ -134,7 +134,7 @@ pub(super) fn pod_cells(pod: &Pod) -> Vec<String> {
         failed: pod.drops.values().sum(),
         ..Attempts::default()
     };
-    vec![
+    [
         printable(&pod.namespace).into_owned(),
         printable(&pod.pod).into_owned(),
         whole(pod.dns.all),

@@ -17,6 +17,7 @@ use super::{
     traffic::{Blocked, Traffic},
     turns::Turns,
 };
+use crate::pods::record::{Annotated, Declarer};
 
 /// Most addresses that are remembered.
 const REMEMBERED: usize = 1000;
@@ -45,6 +46,8 @@ pub(super) enum Question {
     Pods(String, Labels, SystemTime),
     /// The Services that this namespace and name may stand for.
     Named(String, String),
+    /// The expected failures that the object with this kind, namespace and name declares.
+    Annotated(Declarer, String, String),
     /// The policies that do not allow this traffic.
     Traffic(Traffic),
     /// The cluster's kinds of policies other than NetworkPolicies.
@@ -61,6 +64,7 @@ pub(super) struct Answer {
     pub blocked: Option<Blocked>,
     pub selection: Option<Arc<Selection>>,
     pub named: Option<Arc<Named>>,
+    pub annotated: Option<Arc<Annotated>>,
     pub policy_kinds: Vec<String>,
     /// When the server answered, and how long the answer is valid.
     pub at: Option<(Instant, Duration)>,

@@ -5,7 +5,8 @@
 //! for the task: they get the name if it is known, or learn that the answer may come soon.
 //!
 //! The agent needs the rights to get and list services, servicecidrs, endpointslices, networkpolicies and namespaces, and
-//! the rights that the watches need. Without those rights, or without an answer, addresses have no names.
+//! the rights that the watches need. Without those rights, or without an answer, addresses have no names. It gets workloads
+//! for their annotations.
 
 mod answers;
 mod budget;
@@ -24,7 +25,7 @@ mod turns;
 mod unseen;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     net::{IpAddr, SocketAddr},
     sync::{
         Arc, Mutex,
@@ -61,6 +62,7 @@ pub use self::{
     traffic::Traffic,
 };
 use super::{access::Access, nodes::Nodes};
+use crate::pods::record::{Annotated, Declarer};
 
 /// Most questions that are within the budget and wait for the task.
 const QUEUE: usize = 8;
@@ -68,6 +70,11 @@ const QUEUE: usize = 8;
 const SOON: Duration = Duration::from_secs(1);
 /// How long the name of a Service may be used for counters.
 const COUNTED: Duration = Duration::from_mins(10);
+
+/// An answer about expected failures is read again after this time.
+const REREAD: Duration = Duration::from_secs(30);
+/// It is used for this long at most, if no newer one comes.
+const DECLARED: Duration = Duration::from_hours(1);
 
 /// What is known of an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -223,6 +230,53 @@ impl Directory {
         let question = Question::Named(namespace.to_owned(), name.to_owned());
         self.ask(&question, asker, Why::Detail, |answer| answer.named.clone())
             .ok()?
+    }
+
+    /// What a workload or a namespace declares as expected. `None` if that is not known yet. Never waits.
+    pub fn annotated(
+        &self,
+        kind: Declarer,
+        namespace: &str,
+        name: &str,
+        asker: &Arc<Owner>,
+    ) -> Option<Arc<Annotated>> {
+        let question = Question::Annotated(kind, namespace.to_owned(), name.to_owned());
+        self.last(&question, asker, |answer| answer.annotated.clone())
+    }
+
+    /// The known addresses of a Service `NAMESPACE/NAME`, or those of its pods if it is headless. Never waits.
+    pub fn addresses(&self, service: &str, asker: &Arc<Owner>) -> BTreeSet<IpAddr> {
+        let (namespace, name) = service.split_once('/').unwrap_or_default();
+        let question = Question::Named(namespace.to_owned(), name.to_owned());
+        let found = self.last(&question, asker, |answer| {
+            let found = answer.named.as_ref()?.service.as_ref()?;
+            let pods = found.pods.iter().flat_map(|selection| &selection.pods);
+            let of_pods = pods.flat_map(|pod| &pod.life.addresses);
+            Some(found.addresses.iter().chain(of_pods).copied().collect())
+        });
+        found.unwrap_or_default()
+    }
+
+    /// Reads the last answer, also while it is renewed. Otherwise an expected failure would count at each renewal.
+    fn last<T>(
+        &self,
+        question: &Question,
+        asker: &Arc<Owner>,
+        read: impl FnOnce(&Answer) -> Option<T>,
+    ) -> Option<T> {
+        let known = self
+            .shared
+            .answers()
+            .known
+            .get(question)
+            .and_then(|answer| {
+                let age = answer.at?.0.elapsed();
+                (age < DECLARED).then(|| (age, read(answer)))
+            });
+        if known.as_ref().is_none_or(|(age, _)| *age >= REREAD) {
+            let _ = self.ask(question, asker, Why::Detail, |_| ());
+        }
+        known?.1
     }
 
     /// The last changes of the known Services, endpoints and policies. Sends no request.

@@ -1,5 +1,6 @@
 //! The requests for the objects that have an address. Each reads one object, or a few, from the API server's cache.
 
+mod annotated;
 pub(super) mod named;
 mod policies;
 mod services;
@@ -30,9 +31,12 @@ use super::{
     occupant::Occupant,
     recent::Recent,
 };
-use crate::pods::kubernetes::{
-    access::Access,
-    nodes::{Nodes, PodRange},
+use crate::pods::{
+    kubernetes::{
+        access::Access,
+        nodes::{Nodes, PodRange},
+    },
+    record::Declarer,
 };
 
 /// How long an answer is valid: `STABLE` for Services and nodes, `CHANGING` for pods and endpoints, which change more often.
@@ -89,6 +93,7 @@ enum Kind {
     ServiceRanges,
     EndpointSlices,
     Pods,
+    Workloads(Declarer),
 }
 
 impl Kind {
@@ -100,6 +105,7 @@ impl Kind {
             Self::ServiceRanges => "servicecidrs",
             Self::EndpointSlices => "endpointslices",
             Self::Pods => "pods",
+            Self::Workloads(kind) => kind.plural(),
         }
     }
 }
@@ -356,8 +362,13 @@ impl Requests {
                 // Kubernetes has ServiceCIDRs since 1.33.
                 if self.denied.insert(kind, Instant::now()).is_none() && kind != Kind::ServiceRanges
                 {
+                    let effect = if matches!(kind, Kind::Workloads(_)) {
+                        "annotations for expected failures do not apply"
+                    } else {
+                        "the other ends of failures appear without some of their names"
+                    };
                     tracing::warn!(
-                        "the other ends of failures appear without some of their names: cannot read {}: {}",
+                        "{effect}: cannot read {}: {}",
                         kind.name(),
                         printable(&status.message)
                     );

@@ -18,7 +18,10 @@ use super::{
     traffic::Blocked,
     turns::Turn,
 };
-use crate::pods::kubernetes::{failure::describe, nodes::Nodes};
+use crate::pods::{
+    kubernetes::{failure::describe, nodes::Nodes},
+    record::Annotated,
+};
 
 /// A question fails if the server has not answered it within this time.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -31,7 +34,7 @@ const POLICIES_AGE: Duration = Duration::from_secs(30);
 const PODS_AGE: Duration = Duration::from_mins(1);
 /// Replaces [`PODS_AGE`] while the pods start, because a crash then does not change the endpoints.
 const STARTING_AGE: Duration = Duration::from_secs(15);
-/// How long an answer about a Service's name is valid.
+/// How long an answer about a Service's name or an annotation is valid.
 const NAMED_AGE: Duration = Duration::from_secs(20);
 /// How long an answer about the kinds of policies is valid.
 const KINDS_AGE: Duration = Duration::from_mins(10);
@@ -75,6 +78,7 @@ pub(super) async fn answer(
                 blocked,
                 selection,
                 named,
+                annotated,
                 policy_kinds,
             }) => {
                 answer.policy_kinds = policy_kinds;
@@ -85,6 +89,7 @@ pub(super) async fn answer(
                 }
                 (answer.blocked, answer.selection) = (blocked, selection.map(Arc::new));
                 answer.named = named.map(Arc::new);
+                answer.annotated = annotated.map(Arc::new);
                 answer.occupancy.update(found.occupant);
                 answer.is_unallocated = found.is_unallocated;
                 answer.at = Some((now, found.valid_for.saturating_sub(requests.age())));
@@ -119,6 +124,7 @@ struct Objects {
     blocked: Option<Blocked>,
     selection: Option<Selection>,
     named: Option<Named>,
+    annotated: Option<Annotated>,
     policy_kinds: Vec<String>,
 }
 
@@ -128,6 +134,7 @@ async fn find(requests: &mut Requests, question: &Question) -> Result<Objects> {
         blocked: None,
         selection: None,
         named: None,
+        annotated: None,
         policy_kinds: Vec::new(),
     };
     Ok(match question {
@@ -158,6 +165,10 @@ async fn find(requests: &mut Requests, question: &Question) -> Result<Objects> {
                 ))
             }
         }
+        Question::Annotated(kind, namespace, name) => Objects {
+            annotated: Some(requests.find_annotated(*kind, namespace, name).await?),
+            ..objects(Found::new(None, NAMED_AGE))
+        },
         Question::Named(namespace, name) => Objects {
             named: requests.find_named(namespace, name).await?,
             ..objects(Found::new(None, NAMED_AGE))

@@ -439,14 +439,13 @@ impl Words<'_> {
                     fact.answer.label()
                 ),
             ),
-            // Only the pod's own verdict has these two.
             Reason::Probe => (
-                format!("the optional name {name} does not exist"),
-                "programs ask for it to learn where they run".to_owned(),
+                format!("{gets} no address for an optional name"),
+                format!("programs ask for {name} to learn where they run"),
             ),
             Reason::Late => (
-                format!("{name} got an address only after a few tries"),
-                "it appeared seconds after the first lookup".to_owned(),
+                "a name got an address only after a few tries".to_owned(),
+                format!("{name} appeared seconds after the first lookup"),
             ),
             _ => (format!("{gets} no address for a name"), self.not_found()),
         }

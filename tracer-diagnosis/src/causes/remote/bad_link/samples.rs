@@ -14,7 +14,7 @@ use crate::thresholds::{MOST_CALLS, OVER_AFTER, QUICK_ROUND_TRIP, ratio};
 
 /// True if the cause says no more than that packets may be lost.
 pub(super) fn is_unexplained(cause: &Explanation) -> bool {
-    cause.blame > Blame::Undecided
+    cause.blame > Blame::Nobody
         && match cause.hop {
             None => cause.certainty == Certainty::Unknown || cause.may_be_loss,
             Some(hop) => hop == Hop::Network && cause.certainty != Certainty::Observed,

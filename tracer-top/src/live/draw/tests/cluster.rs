@@ -97,7 +97,7 @@ fn c_shows_the_calls_of_a_row() {
 #[test]
 fn enter_shows_every_word_of_each_finding() {
     let mut state = recorded("ten-faults");
-    let verdict = state.overview().unwrap().verdict.clone();
+    let verdict = state.overview().unwrap().verdict.clone().unwrap();
     let letters = |text: &str| text.replace([' ', '"', '\n'], "");
     for finding in &verdict.findings {
         press(&mut state, "\n");
@@ -312,8 +312,8 @@ fn recording_of_the_view_of_one_node_gives_its_verdict() {
     assert_eq!(recording.events.len(), state.log.iter().count());
     let saved = overview::saved::read(File::open(path).unwrap()).unwrap();
     assert_eq!(
-        saved.verdict.findings[0].why,
-        state.overview().unwrap().verdict.findings[0].why
+        saved.verdict.as_ref().unwrap().findings[0].why,
+        state.overview().unwrap().verdict.as_ref().unwrap().findings[0].why
     );
 }
 
