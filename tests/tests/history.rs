@@ -74,7 +74,11 @@ fn finding_continues_after_the_agent_is_killed() {
         agent.stderr()
     );
     let before = second_of_day();
-    assert_eq!(refused(&pod, to, [CLOSED; 3].into_iter()), 3, "the lab failed");
+    assert_eq!(
+        refused(&pod, to, [CLOSED; 3].into_iter()),
+        3,
+        "the lab failed"
+    );
     let after = second_of_day();
     let first = of_pod(&agent, &name, 1);
     let [started] = &first[..] else {

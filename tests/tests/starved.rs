@@ -120,7 +120,7 @@ fn first_verdict_after_a_pause_has_the_true_counts_times_and_causes() {
                 .as_array()
                 .unwrap()
                 .iter()
-                .chain(findings)
+                .chain(&findings)
             {
                 for time in [&of["since"], &of["last"]] {
                     assert!(age(time) > WINDOW.as_secs_f64(), "{of:#}");

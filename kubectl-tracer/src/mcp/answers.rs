@@ -44,6 +44,14 @@ pub fn verdict(printed: &Printed) -> Result<Value> {
             finding.remove("sentence");
         }
         shorten_lookups(finding);
+        let effects = finding.get_mut("effects").and_then(Value::as_array_mut);
+        for effect in effects
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_object_mut)
+        {
+            effect.retain(|key, _| key != "why" && key != "hit");
+        }
     }
     finish(answer, printed, vec![("findings", findings)])
 }

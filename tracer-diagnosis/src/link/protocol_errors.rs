@@ -1,6 +1,7 @@
 //! The faults that error answers and failed handshakes add to a verdict.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use tracer_model::rule::Rule;
 
@@ -8,6 +9,7 @@ use crate::causes;
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::Explained;
 use crate::evidence::cluster::{Cluster, Node};
+use crate::evidence::traffic::errors::Problem;
 use crate::link::fault::{Scale, faults};
 use crate::link::incident::Part;
 use crate::locate::{past::Pasts, route::Routes};
@@ -35,14 +37,26 @@ impl<'a> ProtocolErrors<'a> {
         let finder = |node: &Node<'a>| (node.name, (*node, Finder::new(cluster, *node, &ports)));
         let finders: BTreeMap<_, _> = cluster.nodes.iter().map(finder).collect();
         let (routes, pasts) = (Routes::of(cluster), Pasts::of(&cluster.nodes));
-        for (name, flow) in flows {
+        let symptoms = flows.flat_map(|(name, flow)| {
             let (node, finder) = &finders[name];
-            for (mut symptom, is_asked) in finder.symptoms(flow) {
-                routes.locate(*node, &mut symptom);
-                symptom.past = pasts.find(node.evidence, &symptom);
-                let (_, all) = found.entry((name, is_asked)).or_insert((*node, Vec::new()));
-                all.extend(causes::protocol::explain(&symptom).map(|cause| (symptom, cause)));
+            finder.symptoms(flow).into_iter().map(|of| (*node, of))
+        });
+        let symptoms: Vec<_> = symptoms.collect();
+        // A server may not know the pod behind its client's address.
+        let of_clients: BTreeSet<_> = (symptoms.iter())
+            .filter(|(_, (symptom, is_asked))| *is_asked && !symptom.is_server_end)
+            .flat_map(|(_, (symptom, _))| ends(symptom))
+            .collect();
+        for (node, (mut symptom, is_asked)) in symptoms {
+            if symptom.is_server_end && ends(&symptom).any(|ends| of_clients.contains(&ends)) {
+                continue;
             }
+            routes.locate(node, &mut symptom);
+            symptom.past = pasts.find(node.evidence, &symptom);
+            let (_, all) = found
+                .entry((node.name, is_asked))
+                .or_insert((node, Vec::new()));
+            all.extend(causes::protocol::explain(&symptom).map(|cause| (symptom, cause)));
         }
         Some(Self { ports, found })
     }
@@ -97,4 +111,12 @@ impl<'a> ProtocolErrors<'a> {
             }
         }
     }
+}
+
+/// The client's address as the server sees it, each server, and the problem.
+fn ends<'a>(symptom: &Symptom<'a>) -> impl Iterator<Item = (IpAddr, &'a str, Problem)> {
+    symptom.errors.iter().flat_map(|errors| {
+        let servers = errors.servers.iter();
+        servers.filter_map(|server| Some((errors.seen_as?, *server, errors.problem)))
+    })
 }

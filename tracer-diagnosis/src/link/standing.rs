@@ -192,7 +192,7 @@ fn works_never(evidence: &Evidence, symptom: &Symptom) -> bool {
                 || failed >= all.max(TRIES)
                 || symptom
                     .episode
-                    .is_some_and(|of| of.failed >= of.attempts.max(TRIES))
+                    .is_some_and(|of| (TRIES..=of.failed).contains(&of.attempts))
                 || symptom.failed >= TRIES
                     && (symptom.fails_by_question() || symptom.is_server_end && answers_nothing)
                 || success.is_some_and(|at| {
@@ -204,8 +204,7 @@ fn works_never(evidence: &Evidence, symptom: &Symptom) -> bool {
                 || is_every_call()
         }
         What::Established(Outcome::Closed | Outcome::Reset) => {
-            let has_lost_events =
-                last.is_none() && symptom.is_own_call() && evidence.may_lack_connections();
+            let has_lost_events = last.is_none() && symptom.is_own_call();
             (has_lost_events || symptom.mostly(Failure::lacks_answer)) && is_every_call()
         }
         // A client may give up on a request on purpose, but not on each handshake.

@@ -266,7 +266,8 @@ fn requests_of_other_nodes_are_in_the_verdict_on_their_server() {
     let web = requests(NONE).pod("web");
     assert_eq!(
         (web.health, web.findings[0].hop),
-        (Health::FailsElsewhere, Some(Hop::ServerNode))
+        // Only the clients' nodes know whether these calls ever worked.
+        (Health::Warning, Some(Hop::ServerNode))
     );
     says(&web, &["6 TCP SYNs from 6 addresses to [fd00::5]:50051"]);
     let query = json!({"opens": false, "destination": "[fd00::5]:53", "reason": "no_socket"});

@@ -26,9 +26,9 @@ fn calls(result: &'static str, [failed, answered]: [u64; 2], fields: [&Value; 2]
 }
 
 /// One in five connects times out.
-fn some_fail(past: Option<Past>) -> Scene {
+fn some_fail(past: Option<Box<Past>>) -> Scene {
     calls("timeout", [10, 40], [NONE; 2])
-        .with(|snapshot| snapshot.flows.as_mut().unwrap()[0].past = past.map(Box::new))
+        .with(|snapshot| snapshot.flows.as_mut().unwrap()[0].past = past)
 }
 
 fn period(second: u64, failed: u64, answered: u64) -> Period {
@@ -88,7 +88,7 @@ fn calls_that_were_better_before_fail() {
             }),
             ..Past::default()
         };
-        check_before(&some_fail(Some(past)), Some(fact), words);
+        check_before(&some_fail(Some(past.into())), Some(fact), words);
     }
 }
 
@@ -99,7 +99,7 @@ fn a_steady_or_missing_past_gives_a_warning() {
         ..Past::default()
     };
     check_before(
-        &some_fail(Some(steady)),
+        &some_fail(Some(steady.into())),
         None,
         "100 of 500 have failed since 00:00",
     );

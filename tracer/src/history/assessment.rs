@@ -134,10 +134,10 @@ mod tests {
     }
 
     #[test]
-    fn a_port_scan_and_a_restart_are_harmless() {
+    fn a_port_scan_is_harmless_but_other_refusals_without_a_past_are_not() {
         let assessment = assessed("scan-and-restart", |_| {});
         let expected = Tally {
-            harmless: 58,
+            harmless: 50,
             all: 58,
         };
         assert_eq!(assessment.node[&Kind::Connect], expected);
@@ -154,7 +154,7 @@ mod tests {
             snapshot.pods.push(other);
         });
         let expected = Tally {
-            harmless: 58,
+            harmless: 50,
             all: 83,
         };
         assert_eq!(towards_n2(&assessment), expected);

@@ -238,6 +238,8 @@ impl Row {
         let find = |earlier: Option<Period>, replaced| {
             let counts = earlier.unwrap_or_default().counts;
             let place = best_split(counts, steps, |before, step, after| {
+                // Calls that were still waiting are missing in the failures before, and must not make those look rare.
+                let waited = waited * if before.failed > 0 { WORSE } else { 1.0 };
                 let has_past = earlier.is_some() || self.is_older(waited, step.start());
                 (step.2 > 0 && has_past && after.is_clearly_above(before))
                     .then(|| after.difference(before))

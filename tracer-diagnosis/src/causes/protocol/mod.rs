@@ -6,9 +6,8 @@ mod http;
 pub(super) mod mismatch;
 mod tls;
 
-use std::net::Ipv4Addr;
-
 use tracer_common::protocol::error::Kind;
+use tracer_model::owner::workload_by_name;
 
 use self::ends::{Ends, Words};
 use crate::causes::prelude::*;
@@ -60,10 +59,11 @@ pub fn explain<'a>(symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
         Problem::PlainToTls => (main.kind, main.code) != (Kind::PlainToTls, 0),
         _ => false,
     };
-    // The pods that are asked for have one fault at each port.
-    let socket = flow
-        .called()
-        .unwrap_or_else(|| (Ipv4Addr::UNSPECIFIED, flow.port).into());
+    // All pods of a workload have one fault.
+    let server = flow.called().map_or_else(
+        || Object::Name(workload_by_name(&flow.pod).unwrap_or(&flow.pod)),
+        Object::Socket,
+    );
     let service = errors.service.map(Object::Name);
     let answerer = if flow.via_proxy {
         Some(&*flow.pod)
@@ -93,7 +93,7 @@ pub fn explain<'a>(symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     Some(
         explanation
             .inferred_if(is_inferred)
-            .of([Object::Socket(socket)])
+            .of([server])
             .of(service),
     )
 }

@@ -43,8 +43,7 @@ fn one_call_by_hand_is_explained() {
         let verdict = cluster.ask(&format!("service=s901/{about}"));
         assert_eq!(causes(&verdict), [cause], "{about}");
         assert!(!verdict.findings[0].is_over, "{about}");
-        // A pod's single connect is no outage.
-        assert_eq!(verdict.has_no_fault(), about.ends_with('p'), "{about}");
+        assert!(verdict.has_no_fault(), "one connect is no outage: {about}");
     }
 }
 

@@ -47,16 +47,10 @@ fn a_503_leads_to_the_failed_handshakes_of_the_proxy_even_without_events() {
 }
 
 #[test]
-fn a_question_about_a_node_has_no_protocol_errors() {
+fn a_question_about_a_node_has_the_protocol_errors_of_its_pods() {
     let mut answers = load("expired-certificate");
-    for node in ["node1", "node2", "node3"] {
-        answers.scope = Scope::from_iter([Subject::Node(node.into())]);
-        assert!(chains(&answers).concat().iter().all(|of| {
-            tracer_diagnosis::causes::protocol::IDS
-                .iter()
-                .all(|id| id.name != *of)
-        }));
-    }
+    answers.scope = Scope::from_iter([Subject::Node("node1".into())]);
+    assert!(chains(&answers).concat().contains(&"tls-handshake-failed"));
 }
 
 #[test]
