@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use standin_apiserver::{LONG_AGO, NODE, StandinApiserver};
+use tests::cgroup::{self, Container};
 use tests::field::apps::{SHORT, await_answer, send_query};
 use tests::netns::Pod;
 use tests::router::{Node, Wiring};
@@ -135,6 +136,7 @@ fn a_service_and_a_pod_elsewhere_have_names() {
 
 #[test]
 fn annotations_declare_expected_failures() {
+    const UID: &str = "3f2b4c1d-0000-4000-8000-000000000141";
     let declaring = |name: &str, text: &str| {
         let annotations = json!({"tracer/expected-failures": text});
         json!({"metadata": {"name": name, "annotations": annotations}})
@@ -149,8 +151,10 @@ fn annotations_declare_expected_failures() {
         pod["metadata"]["labels"]["pod-template-hash"] = "7d9f".into();
         pod["metadata"]["ownerReferences"] = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet",
             "name": "cart-7d9f", "uid": "uid-replicas", "controller": true}]);
-        server.apply("pods", "uid-cart", pod);
+        server.delete_pod("uid-cart");
+        server.apply("pods", UID, pod);
     });
+    let _container = Container::start_in(&cgroup::mount(), &cluster.client.netns, UID);
     let agent = &cluster.scene.agent;
     let expected = || agent.snapshot()["node_facts"]["expected"].clone();
     assert_eq!(expected(), Value::Null, "nothing has failed yet");

@@ -53,8 +53,8 @@ fn a_server_that_closes_without_reading_is_named(case: &Case, [cart, api, probe,
         assert_eq!(Call::new(web.at(80), LONG).over(&stream), Seen::Answer);
         tests::tcp::server::reset(stream);
     }
-    case.repeat_until_alarm(cart, || cart.call(1, api.at(80), RESET));
-    assert!(extended(&api.netns, "TCPAbortOnClose") >= 3);
+    case.repeat_until_alarm(cart, || cart.call(5, api.at(80), RESET));
+    assert!(extended(&api.netns, "TCPAbortOnClose") >= 5);
     if has_reason {
         case.expect(cart, &[RESET_BY_SERVER, &api.name, "before it had read"]);
     } else {

@@ -358,7 +358,7 @@ impl Case<'_> {
         self.results.check_after(limit, traffic, is_found);
     }
 
-    /// The same until the verdict on the node names the pod. That takes more failures than a question about the pod.
+    /// The same until the verdict on the node names the pod.
     pub fn repeat_until_alarm(&self, host: &Host, traffic: impl FnMut()) {
         let is_named = || mentions(&self.agent.why(None), &host.name);
         self.results.check_after(LATER, traffic, is_named);
