@@ -100,8 +100,8 @@ impl Tool {
                 events(),
             ),
             Self::Calls => (
-                "The subject's calls of the last 60 s by peer, including those that work or still wait: counts, how they ended, and \
-                 what the failures have in common. Use it if `why` is fine or knows no cause, or to check its verdict.",
+                "The subject's calls by peer, including those that work or still wait: counts, how they ended, and what the failures \
+                 have in common. It covers the last 60 s, or up to a day with `since` or `at`. Use it if `why` is fine or knows no cause, or to check its verdict.",
                 calls(),
             ),
             Self::Explain => (
