@@ -405,7 +405,10 @@ spec:
             {{ $labels.cause }}'
         expr: |
           (
-            sum_over_time(subject:tracer_failing:max{subject!=""}[15m:30s]) >= 7
+            (
+              sum_over_time(subject:tracer_failing:max{subject!=""}[15m:30s]) >= 7
+              or sum_over_time(subject:tracer_failing:max{subject!="", cause=~"deleted-pod|deleted-backend|stale-endpoint|stale-service-rule"}[15m:30s]) >= 5
+            )
             and max_over_time(subject:tracer_failing:max[5m]) > 0
           )
           unless on (cluster, subject, cause) (

@@ -400,3 +400,21 @@ tests:
               summary: "Calls keep failing at (host)/backup.service: cause no-route"
               description: "Nodes that report it: 1. kubectl tracer why -A explains the fault and prints the next command."
               runbook_url: "https://tracer.example/docs/runbooks/TracerCallsFailing.md"
+  - name: slow calls raise no alert, and calls to a deleted pod do so 3 minutes after they began
+    interval: 30s
+    input_series:
+      - {series: 'tracer_finding_subject{node="n1",subject="shop/slow",side="server",cause="path-delays-packets",rank="1",rule="connects-slow",severity="warning"}', values: '0x40'}
+      # The first minute gives only the state warning.
+      - {series: 'tracer_finding_subject{node="n1",subject="bank/ledger",side="server",cause="deleted-pod",rank="2",rule="dead-endpoint",severity="warning"}', values: '_ _ 1x38'}
+    promql_expr_test:
+      - expr: group by (subject) (ALERTS{alertname="TracerCallsFailing"})
+        eval_time: 2m30s
+        exp_samples: []
+      - expr: group by (subject) (ALERTS{alertname="TracerCallsFailing",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{subject="bank/ledger"}', value: 1}
+      - expr: group by (subject) (max_over_time(ALERTS{alertname=~"TracerCallsFailing|TracerFailureLasts",subject!=""}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{subject="bank/ledger"}', value: 1}

@@ -29,7 +29,7 @@ pub struct OpenFinding {
     pub blamed_pod: String,
     /// `info`, `warning` or `critical`.
     pub severity: &'static str,
-    /// False once its failures have stopped.
+    /// True while it gives the state `fails` or `sick`.
     pub is_failing: bool,
     /// Where its fault is.
     pub about: About,

@@ -46,6 +46,13 @@ pub enum Weight {
     Node,
 }
 
+impl Weight {
+    /// True if it gives the state `fails` or `sick` while it goes on.
+    pub const fn fails(self) -> bool {
+        matches!(self, Self::Elsewhere | Self::Node)
+    }
+}
+
 /// Whose attempts decide whether a few failures matter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale<'a> {
@@ -170,13 +177,21 @@ impl<'a> Fault<'a> {
             || seen.iter().all(|of| of.symptom.is_weak);
         let standings = seen
             .iter()
-            .map(|of| Standing::of(evidence, of.symptom, of.cause));
-        let standing = standings.max()?;
+            .map(|of| (of, Standing::of(evidence, of.symptom, of.cause)));
+        let standings: Vec<_> = standings.collect();
+        let standing = standings.iter().map(|(_, standing)| *standing).max()?;
+        // A symptom that only warns must not hide the failed calls of the same fault.
+        let has_outage = standings.iter().any(|(of, standing)| {
+            matches!(standing, Standing::Fails(_))
+                && matches!(blame_of(of), Blame::Elsewhere | Blame::Involved)
+                && !of.symptom.is_slow()
+        });
         let weight = match (blame, standing) {
             (Blame::Table, _) => Weight::Node,
             (Blame::Node, Standing::PodEnds) => Weight::Noted,
             (Blame::Node, _) if !is_small => Weight::Node,
             (Blame::Harmless | Blame::Past, _) | (_, Standing::Expected(_)) => Weight::Harmless,
+            (Blame::Warning, _) if has_outage => Weight::Elsewhere,
             (Blame::Warning, _) => Weight::Warning,
             (Blame::Elsewhere | Blame::Involved, _) if is_slow => Weight::Warning,
             (Blame::Elsewhere | Blame::Involved | Blame::Node, Standing::Fails(_)) => {

@@ -21,13 +21,14 @@ use crate::{
     },
     evidence::Evidence,
     evidence::hop::Hop,
-    link::fault::{Fault, Weight},
+    link::fault::Fault,
     symptoms::{Symptom, What},
 };
 
-/// The notices for the first of the fault's `pods`, and for the servers on this node that are at fault.
+/// The notices for the first of the fault's `pods`, and for the servers on this node that are at fault. A fault that gives
+/// only `warning` has none.
 pub fn of_fault(evidence: &Evidence, fault: &Fault, pods: &[String]) -> Vec<PodNotice> {
-    if fault.weight <= Weight::Noted {
+    if !fault.weight.fails() {
         return Vec::new();
     }
     let mut chosen = first_pods(pods.iter().map(String::as_str));

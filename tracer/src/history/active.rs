@@ -133,6 +133,9 @@ pub struct ActiveFinding {
     /// How bad it was at worst in the last minutes, and when.
     #[serde(skip)]
     worst: (Severity, Moment),
+    /// The last look at which it gave only the state `warning`.
+    #[serde(skip)]
+    only_warned: Option<Moment>,
 }
 
 /// What the history says of a finding so far.
@@ -311,8 +314,12 @@ impl ActiveFinding {
 
     /// True if it is new, and its first record or its first Kubernetes Event may be due at the next look.
     pub fn is_settling(&self, now: Moment) -> bool {
-        now.since(self.noticed) < 3 * LONG
-            && (self.recorded.is_none() || self.failed.since(self.started) < LONG)
+        now.since(self.noticed) < 3 * LONG && (self.recorded.is_none() || self.fails_for() < LONG)
+    }
+
+    /// For how long it has given the state `fails` or `sick`, until its last failure.
+    pub fn fails_for(&self) -> Duration {
+        self.failed.since(self.only_warned.unwrap_or(self.started))
     }
 
     /// True if the rule found it until a moment ago.
@@ -366,6 +373,9 @@ impl ActiveFinding {
         // Alerts wait for a metric that stays, so one better look does not count.
         if of.severity >= self.worst.0 || now.since(self.worst.1) >= *CALM {
             self.worst = (of.severity, now);
+        }
+        if !of.fails {
+            self.only_warned = Some(now);
         }
         self.observed = Some(of);
     }

@@ -32,9 +32,7 @@ pub fn assess(
             _ if cause.blame >= Blame::Node => false,
             Standing::Expected(_) | Standing::PodStarts => true,
             Standing::PodEnds => stopped_with_pod(evidence, symptom),
-            Standing::Noted => {
-                cause.blame <= Blame::Nobody || kind != Kind::Dns && is_usual(evidence, symptom)
-            }
+            Standing::Noted => cause.blame <= Blame::Nobody || is_usual(evidence, symptom),
             Standing::Fails(_) => false,
         };
         let tally = Tally {
@@ -74,9 +72,12 @@ fn stopped_with_pod(evidence: &Evidence, symptom: &Symptom) -> bool {
 }
 
 /// True if such calls had failed before the window too, without a rise. A missing past makes no failure harmless.
+/// Only if the server's kernel has replied: a node that loses packets may have done so since before the agent started.
 fn is_usual(evidence: &Evidence, symptom: &Symptom) -> bool {
     let counters = &evidence.counters;
-    symptom.past.is_some_and(|past| {
+    let has_arrived = symptom.connect_result() == Some(Outcome::Refused)
+        || symptom.what == What::Established(Outcome::Unanswered);
+    symptom.past.filter(|_| has_arrived).is_some_and(|past| {
         let is_old = counters.age(past.all.since) > counters.snapshot.window_seconds;
         is_old && past.all.counts.failed / 2 >= symptom.failed
     })

@@ -123,7 +123,7 @@ impl History {
         self.state().tracker.is_settling()
     }
 
-    /// True if a finding has this pod now.
+    /// True if a finding with the state `fails` or `sick` has this pod now.
     pub fn affects(&self, pod: &str) -> bool {
         self.state().tracker.affects(pod)
     }

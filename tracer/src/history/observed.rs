@@ -34,6 +34,8 @@ pub struct Observed {
     pub pod: Option<String>,
     /// How bad it is.
     pub severity: Severity,
+    /// True if it gives the state `fails` or `sick`. The severity `warning` also stands for slow calls and early warnings.
+    pub fails: bool,
     /// Share of the attempts that fail, 0 to 1.
     pub share: f64,
     /// All pods that are affected.

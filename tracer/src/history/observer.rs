@@ -176,6 +176,7 @@ fn observed(evidence: &Evidence, diagnoses: &Diagnoses, fault: &Fault) -> Observ
             Weight::Elsewhere | Weight::Warning => Severity::Warning,
             Weight::Node => Severity::Critical,
         },
+        fails: fault.weight.fails(),
         share: fault.share.max(fill(evidence, fault)),
         notices: notice::of_fault(evidence, fault, &finding.pods),
         pods: finding.pods,

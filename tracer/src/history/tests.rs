@@ -152,6 +152,7 @@ fn observed(rule: Rule) -> Observed {
         subject: String::new(),
         pod: None,
         severity: Severity::default(),
+        fails: true,
         share: 0.0,
         pods: Vec::new(),
         sentence: String::new(),

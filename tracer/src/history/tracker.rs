@@ -99,13 +99,13 @@ impl Tracker {
         self.open.iter().filter_map(move |open| open.shown(looked))
     }
 
-    /// The notices of all findings. Each with true if its finding still fails, so long after its first failure.
+    /// The notices of all findings. Each with true if its finding has failed for so long, and still does.
     pub fn notices(&self, now: Moment, long: Duration) -> Vec<(PodNotice, bool)> {
         let mut all = Vec::new();
         // Failures since the last look are not known yet.
         let unseen = now.since(self.looked.unwrap_or(now)).min(pace::LONGEST);
         for open in &self.open {
-            let lasts = open.failed.since(open.started) >= long;
+            let lasts = open.fails_for() >= long;
             let lasts =
                 open.last_record().is_some() && lasts && now.since(open.failed) < long + unseen;
             // A finding stays open for minutes after its last failure, with what was seen then.
@@ -118,11 +118,12 @@ impl Tracker {
         all
     }
 
-    /// True if a finding had this pod at the last look.
+    /// True if a finding with the state `fails` or `sick` had this pod at the last look.
     pub fn affects(&self, pod: &str) -> bool {
         let seen = self.open.iter().filter(|of| self.looked == Some(of.seen));
         let observed = seen.filter_map(|open| open.observed.as_ref());
-        observed.flat_map(|of| &of.pods).any(|of| of == pod)
+        let failing = observed.filter(|of| of.fails);
+        failing.flat_map(|of| &of.pods).any(|of| of == pod)
     }
 
     /// The findings that last and affect this pod.

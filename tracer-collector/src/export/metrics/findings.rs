@@ -115,7 +115,7 @@ fn subjects<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFindi
         });
         gauge.extend(finding.severity, finding.is_failing, series);
     }
-    let help = "For each workload or Service that a finding is about: 1 while calls fail, then 0 until the finding ends.";
+    let help = "For each workload or Service that a finding is about: 1 while it gives the state `fails` or `sick`, else 0.";
     gauge.write(out, "finding_subject", help);
 }
 
@@ -180,7 +180,7 @@ fn clients<'a>(out: &mut Families, findings: impl Iterator<Item = &'a OpenFindin
         });
         gauge.extend(finding.severity, finding.is_failing, series);
     }
-    let help = "For each client address of a finding about a server: 1 while calls fail, then 0 until the finding ends.";
+    let help = "For each client address of a finding about a server: 1 while it gives the state `fails` or `sick`, else 0.";
     gauge.write(out, "finding_client", help);
 }
 

@@ -19,7 +19,7 @@ pub struct Shown<'a> {
     pub severity: Severity,
     /// How much the cause of `entry` explains.
     pub rank: u8,
-    /// True if the last look has found it going on, and no less bad than recorded.
+    /// True if the last look has found it going on with the state `fails` or `sick`, and no less bad than recorded.
     pub is_failing: bool,
     /// The pods that it affects.
     pub pods: &'a [String],
@@ -59,7 +59,7 @@ impl ActiveFinding {
         Some(Shown {
             // The first looks have little evidence, so an early warning that was never recorded must not raise an alert.
             severity: self.worst.0.min(recorded.worst),
-            is_failing: saved.is_failing && now.severity >= entry.severity.max(Severity::Warning),
+            is_failing: saved.is_failing && now.fails && now.severity >= entry.severity,
             pods: &now.pods,
             rules: &now.rules,
             // The agent may ask the API server only so often, so a look can lack the names of the servers.

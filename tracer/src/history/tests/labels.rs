@@ -55,6 +55,23 @@ fn a_finding_is_not_failing_once_its_failures_stop() {
     assert_eq!(state(&node), ("shop/orders".to_owned(), false));
 }
 
+#[test]
+fn a_finding_that_only_warns_is_not_failing_and_holds_back_no_event() {
+    let mut node = Node::new();
+    let look = |fails| {
+        move |node: &Node| {
+            let mut found = unanswered(node, "web/front-0", None);
+            found[0].fails = fails;
+            found
+        }
+    };
+    for fails in [false, true, false] {
+        node.looks(60, look(fails));
+        assert_eq!(state(&node), ("shop/orders".to_owned(), fails));
+        assert_eq!(node.tracker.affects("web/front-0"), fails);
+    }
+}
+
 /// Tries every sequence of three severities. The first two end before or after the finding is first recorded.
 #[test]
 fn the_metric_has_the_worst_severity_of_the_history() {

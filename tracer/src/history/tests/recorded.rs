@@ -273,11 +273,11 @@ fn both_ends_of_a_fault_have_the_same_subject() {
     }
 }
 
-/// The servers' nodes see only a few packets in these. They have a finding of their own only if a filter has stopped a call.
+/// The servers' nodes see only a few packets in these. They have a finding of their own only if those show a stopped call.
 #[test]
 fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
     for (name, has_own_finding) in [
-        ("between-listens_on_localhost", false),
+        ("between-listens_on_localhost", true),
         ("kubeskoop-no_listen_port", false),
         ("nika-dns_port_blocked", true),
         ("nika-k8s_coredns_isolated", true),

@@ -491,8 +491,12 @@ groups:
       - alert: TracerCallsFailing
         # Calls failed for 3 minutes within the last 15, and also within the last 5. A sum instead of `for` outlasts a
         # restarted agent, a replaced pod and pauses between the failures.
+        # Calls to a deleted pod count only once it has been gone for 65 s, so 2 more minutes are enough.
         expr: |
-          sum_over_time(subject:tracer_failing:max{subject!=""}[15m:30s]) >= 7
+          (
+            sum_over_time(subject:tracer_failing:max{subject!=""}[15m:30s]) >= 7
+            or sum_over_time(subject:tracer_failing:max{subject!="", cause=~"deleted-pod|deleted-backend|stale-endpoint|stale-service-rule"}[15m:30s]) >= 5
+          )
           and max_over_time(subject:tracer_failing:max[5m]) > 0
         labels: {severity: warning, scope: workload}
         annotations:
@@ -569,11 +573,14 @@ groups:
           runbook_url: https://tracer.example/docs/runbooks/TracerFinding.md
       - alert: TracerFailureLasts
         # The second part has no subject, and is for pods that keep getting new names. A subject is in it for at most
-        # 14 minutes, so only a series of them fires it.
+        # 14 minutes, so only a series of them fires it. A finding that only warns is always 0.
         expr: |
-          group by (cluster, node, namespace, subject, cause) (finding:tracer_warnings:max)
+          group by (cluster, node, namespace, subject, cause) (
+            finding:tracer_warnings:max and max_over_time(finding:tracer_warnings:max[1h]) > 0
+          )
           or group by (cluster, node, namespace, cause) (
             finding:tracer_warnings:max
+            and max_over_time(finding:tracer_warnings:max[1h]) > 0
             unless finding:tracer_warnings:max offset 14m
             unless on (cluster, subject, cause) ALERTS{alertname="TracerCallsFailing"}
           )

@@ -322,7 +322,7 @@ groups:
               or ignoring (cause, hop, headline) tracer_finding,
               "namespace", "$1", "exported_namespace", "(.+)"), "pod", "$1", "exported_pod", "(.+)")
           )
-      # The findings above info, by subject and its namespace. The value is 1 while calls fail, and 0 after that.
+      # The findings above info, by subject and its namespace. The value is 1 while the state is fails or sick, else 0.
       # Older agents show neither. For them, the subject of a warning is its blamed or its affected pod's workload, and
       # the value is 0.3: one burst of failures keeps their series for 5 minutes, and must not count as lasting.
       - record: node:tracer_finding_subject:max
