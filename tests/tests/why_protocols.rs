@@ -56,7 +56,6 @@ fn counts_of_statuses_equal_the_log_of_nginx() {
             expect(case, denied, &forbidden);
             case.expect_if_asked(web, &[&unavailable, &forbidden]);
             case.expect_no_fault(browser);
-            case.expect_no_alarm();
 
             let metrics = case.metrics();
             for status in [403, 500, 503] {
@@ -141,7 +140,6 @@ fn failed_handshakes_name_the_end_and_the_alert() {
             expect(case, quiet, &["[tls-handshake-abandoned]", "(likely)"]);
             case.expect_no_fault(checked);
             case.expect_no_fault(terse);
-            case.expect_no_alarm();
         },
     );
 }

@@ -13,6 +13,7 @@ use crate::causes::explanation::Certainty;
 use crate::evidence::Evidence;
 use tracer_model::{
     event::{DropReason, FailureKind},
+    fails::FEWEST_FAILED,
     rule::Rule,
 };
 
@@ -22,7 +23,6 @@ use crate::evidence::drop_reasons::WithoutClient;
 use crate::evidence::hop::Hop;
 use crate::evidence::index::MultiIndex;
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::FEW;
 
 /// A symptom as the node or one pod sees it.
 #[derive(Clone, Copy)]
@@ -256,7 +256,7 @@ impl<'a> Diagnoses<'a> {
             if seen.symptom.is_stopped_call {
                 true
             } else if is_request(seen) {
-                requests[&(seen.symptom.server, seen.cause.id)] >= FEW
+                requests[&(seen.symptom.server, seen.cause.id)] >= FEWEST_FAILED
             } else {
                 seen.symptom.rule != Rule::PacketsDropped || are_packets_a_fault(seen.symptom)
             }
@@ -325,14 +325,14 @@ pub fn of_all_nodes<'s, 'a>(
 /// True if these packets of one client and one server are worth a finding, although no failed call is known.
 fn are_packets_a_fault(symptom: &Symptom) -> bool {
     let meaning = symptom.drop_meaning();
-    // Refused connects have passed a threshold of their own.
+    // A refused connect is a failed call.
     let is_refused =
         symptom.is_dropped(&DropReason::NoSocket) && symptom.packet().is_some_and(|of| of.opens);
     is_refused
         || symptom.is_stopped_call
         // These are no packets, but calls that returned an error.
         || symptom.is_dropped(&DropReason::RefusedAtSocket)
-        || symptom.failed >= FEW
+        || symptom.failed >= FEWEST_FAILED
             && meaning.is_some_and(|of| of.without_client != WithoutClient::Ignored)
 }
 

@@ -13,6 +13,7 @@ use serde_json::{Map, Value};
 use tracer_model::owner::OwnerRef;
 use tracer_model::{
     directory::{ContainerState, Directory},
+    fails::FEWEST_FAILED,
     history::Ties,
     rule::Rule,
     time::Time,
@@ -25,7 +26,6 @@ use crate::evidence::hop::Hop;
 use crate::evidence::traffic::errors::Errors;
 use crate::evidence::{Evidence, Failure};
 use crate::symptoms::{Symptom, What};
-use crate::thresholds::FEW;
 use crate::words::{clock, counted, list};
 
 /// The id of findings without a known cause.
@@ -389,7 +389,7 @@ pub fn blame_of_filter(evidence: &Evidence, symptom: &Symptom) -> Blame {
         let attempts = symptom
             .events
             .only(|of| of.opens && of.receiver().is_some());
-        let keeps_trying = attempts.distinct(Failure::client_port) >= FEW;
+        let keeps_trying = attempts.distinct(Failure::client_port) >= FEWEST_FAILED;
         return if keeps_trying {
             Blame::Involved
         } else {

@@ -1,50 +1,24 @@
-//! Distinguishes scanners and monitors from other clients by their dropped SYNs. Nothing else is known of a client outside the
-//! node.
+//! Counts the connects of each client by its dropped SYNs. Nothing else is known of a client outside the node.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use foldhash::HashMap;
+use tracer_model::fails::FEWEST_FAILED;
 
 use super::events::Events;
 use super::failure::Failure;
 use super::index::Index;
-use crate::thresholds::{
-    BLOCKED_SCAN_PORTS, FEW, PATTERN, PROBE_JITTER, SCANNED_PORTS, SCANNER_TRIES, SCRAPE_PAUSE,
-};
+use crate::thresholds::{BLOCKED_SCAN_PORTS, SCANNED_PORTS, SCANNER_TRIES};
 
 /// The connects whose SYN was dropped, also before the window.
 #[derive(Debug)]
 pub struct Callers {
     /// By client and server.
-    tries: Index<(IpAddr, SocketAddr), Tries>,
+    tries: Index<(IpAddr, SocketAddr), u64>,
     /// By client and host: how many ports it has tried.
     ports: Index<(IpAddr, IpAddr), usize>,
     /// By client: the same for all hosts.
     servers: Index<IpAddr, usize>,
-}
-
-/// The connects of one client to one server.
-#[derive(Debug)]
-struct Tries {
-    count: u64,
-    /// True if they come at the fixed period of a monitor.
-    is_regular: bool,
-}
-
-impl Tries {
-    fn of(packets: &Events) -> Self {
-        let count = packets.distinct(|of| of.source);
-        let mut ports = BTreeSet::new();
-        let pauses = packets.only(|of| ports.insert(of.source)).pauses();
-        let shortest = pauses.iter().copied().fold(f64::INFINITY, f64::min);
-        let is_regular = count >= PATTERN as u64
-            && shortest >= SCRAPE_PAUSE
-            && pauses
-                .iter()
-                .all(|pause| *pause <= (1.0 + PROBE_JITTER) * shortest);
-        Self { count, is_regular }
-    }
 }
 
 impl Callers {
@@ -64,7 +38,7 @@ impl Callers {
         Self {
             tries: packets
                 .iter()
-                .map(|(ends, packets)| (*ends, Tries::of(packets)))
+                .map(|(ends, packets)| (*ends, packets.distinct(|of| of.source)))
                 .collect(),
             ports: Index::from_iter(ports),
             servers: Index::from_iter(servers),
@@ -78,16 +52,16 @@ impl Callers {
             .zip(packet.destination)
             .is_some_and(|(from, to)| {
                 let tries = self.tries.get(&(from.ip(), to));
-                tries.is_some_and(|of| of.count <= SCANNER_TRIES as u64)
+                tries.is_some_and(|of| *of <= SCANNER_TRIES as u64)
                     && (self.ports.get(&(from.ip(), to.ip())) >= Some(&BLOCKED_SCAN_PORTS)
                         || self.servers.get(&from.ip()) >= Some(&SCANNED_PORTS))
             })
     }
 
-    /// True if it tries this port more often, or more regularly, than a person does.
-    pub fn is_monitor(&self, packet: &Failure) -> bool {
+    /// True if it has tried this port again and again.
+    pub fn keeps_trying(&self, packet: &Failure) -> bool {
         let ends = packet.source.map(|at| at.ip()).zip(packet.destination);
         let tries = ends.and_then(|ends| self.tries.get(&ends));
-        tries.is_some_and(|of| of.count >= FEW || of.is_regular)
+        tries.is_some_and(|of| *of >= FEWEST_FAILED)
     }
 }

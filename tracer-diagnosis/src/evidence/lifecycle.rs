@@ -4,11 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::SystemTime;
 
-use tracer_model::time::Time;
 use tracer_model::{facts::PodLife, snapshot::Snapshot};
-
-use crate::thresholds::FIRST_START;
-use crate::words::seconds_between;
 
 /// The stages of one pod.
 #[derive(Clone, Copy, Debug)]
@@ -22,19 +18,10 @@ pub struct Life<'a> {
 }
 
 impl Life<'_> {
-    /// True if it was new at this time, and nothing is wrong with it.
-    pub fn is_new(&self, time: SystemTime) -> bool {
-        !self.fact.troubled && seconds_between(self.created, time) < FIRST_START
-    }
-
     /// True if it was not ready at this time.
     pub fn is_unready(&self, time: SystemTime) -> bool {
-        is_before(time, self.fact.ready)
+        self.fact.ready.is_none_or(|at| time < *at)
     }
-}
-
-fn is_before(time: SystemTime, stage: Option<Time>) -> bool {
-    stage.is_none_or(|at| time < *at)
 }
 
 /// The indexes.
@@ -119,6 +106,8 @@ impl<'a> Lives<'a> {
 
 #[cfg(test)]
 mod tests {
+    use tracer_model::time::Time;
+
     use super::*;
 
     fn time(minute: u32) -> Time {

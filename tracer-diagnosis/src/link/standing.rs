@@ -16,7 +16,8 @@ use tracer_model::{
 
 use crate::cause_id::Trait;
 use crate::causes::explanation::{Blame, Certainty, Explanation};
-use crate::evidence::{Evidence, Failure};
+use crate::evidence::traffic::errors::{Errors, Problem};
+use crate::evidence::{Evidence, Failure, lifecycle::Life};
 use crate::symptoms::{Group, Symptom, What, count::Count};
 use crate::thresholds::{SKEW, ratio};
 use crate::words::seconds_between;
@@ -42,7 +43,7 @@ pub enum Fact {
 pub enum Standing<'a> {
     /// Nothing: a user has declared them as expected, in this place.
     Expected(&'a str),
-    /// `warning`: they are connects to a pod that is seen to start.
+    /// `warning`: they are calls to a pod that is seen to start.
     PodStarts,
     /// The same for a pod that has just ended.
     PodEnds,
@@ -97,8 +98,8 @@ pub fn expected<'a>(evidence: &Evidence<'a>, symptom: &Symptom) -> Option<&'a st
 }
 
 fn fact(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Option<Fact> {
-    // Nothing shows that these connections have lost a call.
-    if symptom.mostly(Failure::may_be_idle_close) {
+    // Nothing shows that these connections have lost a call, or that their caller expects them to work.
+    if symptom.mostly(Failure::may_be_idle_close) || may_be_provoked(evidence, symptom) {
         return None;
     }
     if let Some(rise) = symptom.past.and_then(|past| past.fails_more) {
@@ -130,6 +131,29 @@ fn fact(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Option<F
             .is_none_or(|count| ratio(symptom.failed, count.seen) >= SMALLEST_SHARE),
     };
     is_enough.then_some(fact)
+}
+
+/// True if only the server's end is known, and any caller can make a working server end calls like this. A scanner does, and it
+/// has no past in which it logged in.
+fn may_be_provoked(evidence: &Evidence, symptom: &Symptom) -> bool {
+    let rise = symptom.past.and_then(|past| past.fails_more);
+    let has_worked = rise.is_some_and(|rise| !rise.replaced) && symptom.called.is_some();
+    let Some(errors) = &symptom.errors else {
+        let is_ended = matches!(
+            symptom.what,
+            What::Established(Outcome::Closed | Outcome::Reset)
+        );
+        return is_ended && symptom.is_server_end && symptom.events.is_empty() && !has_worked;
+    };
+    let works_no_more = || Count::of_symptom(evidence, symptom).is_some_and(|of| of.served == 0);
+    errors.is_from_outside
+        && match errors.problem {
+            Problem::ServerError | Problem::Unavailable | Problem::Limit => false,
+            Problem::Login => !has_worked,
+            // A scanner gets answers to some of its requests and handshakes too.
+            Problem::BadRequest | Problem::RateLimit | Problem::Http2 => true,
+            _ => !(has_worked && works_no_more()),
+        }
 }
 
 /// Only the client's node knows how many calls they stand for, and what those did before.
@@ -225,6 +249,9 @@ fn allowance<'a>(
     symptom: &Symptom,
     cause: &Explanation,
 ) -> Option<Standing<'a>> {
+    if let Some(errors) = &symptom.errors {
+        return allowance_of_errors(errors);
+    }
     let is_absence = cause.id.has(Trait::ServerAbsent)
         || cause.family.has(Trait::NoServer)
         || cause.certainty != Certainty::Observed;
@@ -304,4 +331,21 @@ fn allowance<'a>(
             .is_some_and(|at| is_within(at, POD_LISTENS)),
     };
     is_starting.then_some(Standing::PodStarts)
+}
+
+/// A server that is not ready yet, or that ends, may answer that it does not serve.
+fn allowance_of_errors<'a>(errors: &Errors) -> Option<Standing<'a>> {
+    let of_server = |&(life, last): &(Life, SystemTime)| {
+        let is_new = seconds_between(life.created, last) < POD_STARTS;
+        match life.deleted.filter(|deleted| *deleted <= last) {
+            Some(deleted) => {
+                (seconds_between(deleted, last) < POD_ENDS).then_some(Standing::PodEnds)
+            }
+            None => (is_new && life.is_unready(last) && !life.fact.troubled)
+                .then_some(Standing::PodStarts),
+        }
+    };
+    matches!(errors.problem, Problem::ServerError | Problem::Unavailable).then_some(())?;
+    let all: Option<Vec<Standing>> = errors.lives.iter().map(of_server).collect();
+    all?.into_iter().max()
 }

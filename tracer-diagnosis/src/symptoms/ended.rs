@@ -4,8 +4,6 @@
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 
-use tracer_common::ending::Ending;
-
 use crate::evidence::idle::{Idle, idle_at_close, met_nothing};
 use crate::evidence::refusals::was_ending;
 use crate::evidence::{Events, Evidence, Failure};
@@ -16,8 +14,6 @@ use crate::thresholds::{FEW, PATTERN, RESTART_GRACE};
 pub(super) struct Ended<'a> {
     /// Oldest first.
     pub events: Events<'a>,
-    /// Servers that go on ending connections with a request, for longer than a restart takes.
-    pub lasting: HashSet<Option<SocketAddr>>,
     /// Servers that end only a few.
     pub rare: HashSet<Option<SocketAddr>>,
 }
@@ -49,9 +45,7 @@ impl<'a> Ended<'a> {
         };
         let interrupted =
             events.only(|of| of.lacks_answer() && !of.may_be_idle_close() || in_use(of));
-        if interrupted.total() >= FEW && interrupted.duration() >= RESTART_GRACE {
-            self.lasting.insert(called);
-        }
+        let lasts = interrupted.total() >= FEW && interrupted.duration() >= RESTART_GRACE;
         match called.and_then(|called| evidence.idle.get(&called)) {
             Some(Idle::Forgotten(_)) => {
                 return events.only(|of| of.is_interrupted || met_nothing(of));
@@ -62,7 +56,7 @@ impl<'a> Ended<'a> {
                     .extend((crossed.total() < PATTERN as u64).then_some(called));
                 return crossed;
             }
-            None if self.lasting.contains(&called) => return interrupted,
+            None if lasts => return interrupted,
             None if !resetting.is_empty() => {
                 self.rare.insert(called);
                 return interrupted;
@@ -81,9 +75,7 @@ impl<'a> Ended<'a> {
             return explained;
         }
         self.rare.insert(called);
-        events.only(|of| {
-            of.lacks_answer() && of.dialogue.ending.is_some_and(Ending::is_ended_by_server)
-        })
+        events.only(Failure::lacks_answer)
     }
 }
 

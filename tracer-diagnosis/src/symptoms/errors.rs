@@ -1,13 +1,12 @@
 //! Symptoms of error answers and failed handshakes. Both ends count each error, so the question chooses one: the server's if it is
 //! about the server alone, and otherwise the client's.
 
-mod enough;
 pub mod ports;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tracer_common::{ending::Ending, protocol::error::Kind, tcp::Outcome};
 use tracer_model::{
@@ -21,9 +20,10 @@ use self::ports::{CLOSED_BY_TLS, Place, Ports};
 use super::symptom::{Period, Symptom, What};
 use crate::evidence::cluster::{Cluster, Node};
 use crate::evidence::failure::HTTPS_PORTS;
+use crate::evidence::lifecycle::Life;
 use crate::evidence::traffic::errors::{Errors, Problem, total};
 use crate::evidence::{Events, Failure, protocol_errors::ProtocolErrors};
-use crate::thresholds::{NEARLY_ALL, RESTART_GRACE, is_most, ratio};
+use crate::thresholds::{NEARLY_ALL, ratio};
 
 /// What nginx and Go answer to plain HTTP at a TLS port.
 const BAD_REQUEST: ProtocolError = ProtocolError {
@@ -53,7 +53,7 @@ impl<'a, 'p> Finder<'a, 'p> {
         }
     }
 
-    /// One symptom for each problem of a flow that has enough errors, and whether the question is about it.
+    /// One symptom for each problem of a flow, and whether the question is about it.
     pub fn symptoms(&self, flow: &'a Flow) -> Vec<(Symptom<'a>, bool)> {
         let (traffic, closes) = (&flow.traffic, self.closes.of_flow(flow));
         let count = traffic
@@ -89,9 +89,7 @@ impl<'a, 'p> Finder<'a, 'p> {
             let events = all.copied().filter(is_alike).collect::<Events>().sorted();
             let errors = self.errors(flow, counts, &events);
             let is_asked = self.is_asked(&errors)?;
-            let symptom = self.symptom(errors.clone(), events)?;
-            self.is_enough(&errors, &symptom)
-                .then_some((symptom, is_asked))
+            Some((self.symptom(errors, events)?, is_asked))
         };
         problems.into_iter().filter_map(symptom).collect()
     }
@@ -141,10 +139,16 @@ impl<'a, 'p> Finder<'a, 'p> {
                     .find_map(|at| self.ports.source(*at, &flow.pod, events)),
             ),
         };
-        let mut errors = Errors {
+        let calls = if problem.is_of_requests() {
+            flow.traffic.answers
+        } else {
+            flow.traffic.connections()
+        };
+        let at_server = port.iter().flat_map(|of| &of.traffic.errors);
+        Errors {
             problem,
             flow,
-            calls: enough::calls(problem, &flow.traffic).max(total(&counts)),
+            calls: calls.max(total(&counts)),
             counts,
             client,
             is_client_here: flow.side == Side::Client
@@ -154,10 +158,14 @@ impl<'a, 'p> Finder<'a, 'p> {
                 .and_then(|to| Some(&*connections.service(to)?.service)),
             servers: places.iter().map(|(pod, _)| *pod).collect(),
             seen_as,
-            at_server: 0,
-        };
-        errors.at_server = port.map_or(0, |of| enough::alike(&errors, &of.traffic));
-        errors
+            at_server: total(
+                at_server.filter(|of| Problem::of(of.error) == Problem::of(main.error)),
+            ),
+            is_from_outside: flow.side == Side::Server
+                && self.ports.is_outside(flow)
+                && !self.ports.is_probe(flow),
+            lives: Vec::new(),
+        }
     }
 
     /// `None` if the other end counts these errors. False if only a chain can lead to them.
@@ -190,79 +198,27 @@ impl<'a, 'p> Finder<'a, 'p> {
         (!is_counted).then_some(is_to_subject && !OwnerRef::of(&flow.pod).is_host())
     }
 
-    fn is_enough(&self, errors: &Errors<'a>, symptom: &Symptom) -> bool {
-        let (flow, events) = (errors.flow, &symptom.events);
-        let seconds = (!events.is_empty()).then(|| events.duration());
-        let of_client = enough::of_client(errors, seconds);
-        if self.is_of_unready_server(errors, symptom) || self.is_of_ending_server(errors, symptom) {
-            return false;
-        }
-        if flow.fails_more() && !self.ports.is_probe(flow) {
-            return true;
-        }
-        let Some(port) = self
-            .ports
-            .get((&flow.pod, flow.port))
-            .filter(|_| flow.side == Side::Server)
-        else {
-            return of_client;
-        };
-        match errors.problem {
-            // Kubernetes acts on the result of a probe, but does not show that it has the wrong scheme.
-            problem if self.ports.is_probe(flow) => {
-                of_client && matches!(problem, Problem::PlainToTls | Problem::TlsToPlain)
-            }
-            Problem::HandshakeLeft | Problem::LoginLeft
-                if port.traffic.answers > 0 || self.ports.is_outside(flow) =>
-            {
-                false
-            }
-            _ if self.ports.is_outside(flow) => {
-                enough::of_outside(errors, port) || enough::is_locked_out(errors, seconds)
-            }
-            _ => of_client,
-        }
-    }
-
-    /// True for a moment of errors from a deleted pod that was called by its own address, as the members of a cluster do.
-    fn is_of_ending_server(&self, errors: &Errors, symptom: &Symptom) -> bool {
-        let (evidence, flow) = (self.node.evidence, errors.flow);
-        let is_deleted = match flow.side {
-            Side::Server => flow.pod_replaced,
-            Side::Client => symptom
-                .last()
-                .is_some_and(|last| evidence.lives.left(flow.address, last).is_some()),
-        };
-        is_deleted
-            && symptom.events.duration() < RESTART_GRACE
-            && !is_most(errors.failed(), errors.calls)
-    }
-
-    /// True if the servers were new and not ready yet. No Service sends calls to them, so these are health checks.
-    fn is_of_unready_server(&self, errors: &Errors, symptom: &Symptom) -> bool {
-        let is_starting = |pod: &str| {
-            let there = self
-                .cluster
-                .node(self.cluster.connections.node_of(pod)?)?
-                .evidence;
+    /// See [`Errors::lives`]. `last`: the last error.
+    fn lives(&self, errors: &Errors, last: SystemTime) -> Vec<(Life<'a>, SystemTime)> {
+        let here = self.node.evidence;
+        let at_its_node = |pod: &&str| {
+            let node = self.cluster.node(self.cluster.connections.node_of(pod)?)?;
             // The clocks of the nodes may differ.
-            let age = self.node.evidence.counters.age(symptom.last()?).max(0.0);
-            let last = there
-                .counters
-                .now
-                .checked_sub(Duration::try_from_secs_f64(age).ok()?)?;
-            let life = there.lives.named(pod, last)?;
-            Some(life.is_new(last) && life.is_unready(last))
+            let age = Duration::try_from_secs_f64(here.counters.age(last).max(0.0)).ok()?;
+            let last = node.evidence.counters.now.checked_sub(age)?;
+            Some((node.evidence.lives.named(pod, last)?, last))
         };
-        matches!(errors.problem, Problem::ServerError | Problem::Unavailable)
-            && !errors.servers.is_empty()
-            && errors
-                .servers
-                .iter()
-                .all(|pod| is_starting(pod) == Some(true))
+        let known: Option<Vec<_>> = errors.servers.iter().map(at_its_node).collect();
+        let by_address = || {
+            Some(vec![(
+                here.lives.at(errors.flow.called()?.ip(), last)?,
+                last,
+            )])
+        };
+        (known.filter(|all| !all.is_empty()).or_else(by_address)).unwrap_or_default()
     }
 
-    fn symptom(&self, errors: Errors<'a>, events: Events<'a>) -> Option<Symptom<'a>> {
+    fn symptom(&self, mut errors: Errors<'a>, events: Events<'a>) -> Option<Symptom<'a>> {
         let (flow, counters) = (errors.flow, &self.node.evidence.counters);
         let is_server_end = flow.side == Side::Server;
         let called = flow.called().unwrap_or_else(|| (flow.address, 0).into());
@@ -276,6 +232,7 @@ impl<'a, 'p> Finder<'a, 'p> {
         let last = counters
             .now
             .checked_sub(Duration::try_from_secs_f64(idle).ok()?)?;
+        errors.lives = self.lives(&errors, events.last().map_or(last, |of| of.time));
         Some(Symptom {
             called,
             server: if let [(only, _)] = backends[..] {

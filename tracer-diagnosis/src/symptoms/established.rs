@@ -69,7 +69,6 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
                 && symptom.failed == 1
                 && symptom.mostly(is_one_request);
         if symptom.rule == Rule::ConnectionsReset {
-            symptom.are_lasting_resets = ended.lasting.contains(&symptom.called);
             symptom.is_weak =
                 ended.rare.contains(&symptom.called) || symptom.mostly(Failure::may_be_message);
             // Only a firewall answers a dropped packet with a reset, in the server's name.

@@ -22,7 +22,6 @@ mod without_events;
 
 pub use self::group::{Backends, Group, Owner, Source};
 use self::packets::Requests;
-pub use self::remote::stays_closed;
 pub use self::symptom::{Symptom, What};
 use super::evidence::Evidence;
 

@@ -11,16 +11,16 @@ use tracer_model::{
 };
 
 use super::flows::is_dns_over_tcp;
-use super::remote::{are_refusals_a_fault, stays_closed};
+use super::remote::{closed_port, has_other_family};
 use super::symptom::{Symptom, What};
 use crate::evidence::drop_reasons::{WithoutClient, meaning, rank};
 use crate::evidence::{Events, Evidence, Failure, drops::Dropped};
-use crate::thresholds::AGENT_NOTICES;
+use crate::thresholds::{AGENT_NOTICES, FEW};
 
 /// Which dropped requests are symptoms.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Requests {
-    /// Those that show a fault by themselves, and refusals below the threshold.
+    /// Those that show a fault by themselves, and refused connects.
     Faults,
     /// All with a known reason.
     All,
@@ -46,19 +46,23 @@ pub(super) fn symptoms<'a>(
             .or_default()
             .push(drop);
     }
-    refused
-        .retain(|_, packets| requests == Requests::All || are_refusals_a_fault(evidence, packets));
+    // A port that is open again, or that few have tried, explains nothing else.
+    refused.retain(|_, packets| {
+        let fact = packets.last().and_then(|last| closed_port(evidence, last));
+        let is_closed = fact.is_none_or(|of| of.still_closed && !has_other_family(of));
+        requests == Requests::All || is_closed && packets.total() >= FEW
+    });
     let is_fault = |drop: &'a Failure| {
         is_refused(evidence, drop) && refused.contains_key(&(drop.destination, &drop.dropped_in))
     };
     for drop in drops {
         if let Some((reason, flow)) = drop.drop_reason.as_ref().zip(Flow::of(evidence, drop))
             && (may_matter(drop, reason)
-                || is_fault(drop)
                 || *reason == DropReason::NoSocket
                     && (drop.is_udp || drop.opens && drop.dropped_in.is_none())
                     && (evidence.is_endpoint(drop.destination) || is_untranslated(drop))
-                || is_refused(evidence, drop) && stays_closed(evidence, drop)
+                || is_refused(evidence, drop)
+                    && !closed_port(evidence, drop).is_some_and(has_other_family)
                 || requests == Requests::All && drop.is_request() && meaning(reason).is_some())
             && !explained.includes(drop, flow)
         {

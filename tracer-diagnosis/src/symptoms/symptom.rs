@@ -76,8 +76,6 @@ pub struct Symptom<'a> {
     pub is_server_end: bool,
     /// The port of that end, if it has no events.
     pub own_port: Option<u16>,
-    /// True for resets after the client's last data that go on for longer than a restart takes.
-    pub are_lasting_resets: bool,
     /// True if it has so little evidence that it must not explain other symptoms.
     pub is_weak: bool,
     /// True for dropped packets that show a failed call of a pod, or to a pod.
@@ -141,7 +139,6 @@ impl<'a> Symptom<'a> {
             server_pod: None,
             is_server_end: false,
             own_port: None,
-            are_lasting_resets: false,
             is_weak: false,
             is_stopped_call: false,
             past: None,

@@ -7,6 +7,7 @@ use tracer_common::{dns, ending::Ending, tcp::Outcome};
 use tracer_model::{
     event::FailureKind,
     facts::QueryResult,
+    fails::SMALLEST_SHARE,
     flow::{Flow, Side},
     rule::Rule,
 };
@@ -15,9 +16,9 @@ use super::count::sum;
 use super::symptom::{Period, Symptom, What};
 use crate::evidence::failure::DNS_PORT;
 use crate::evidence::{Evidence, Failure};
-use crate::thresholds::{CLIENTS_STOPPED, FEW, are_many, is_most};
+use crate::thresholds::{CLIENTS_STOPPED, is_most, ratio};
 
-/// Clients whose failed connections have no symptom, although they are many and all their events were lost, or more fail than before.
+/// Clients whose failed connections have no symptom, because their events were lost, or although more fail than before.
 pub(super) fn of_clients<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Symptom<'a>> {
     let mut reported = None;
     let known = known
@@ -35,7 +36,7 @@ pub(super) fn of_clients<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
         let is_new =
             flow.fails_more() && failed > 0 && !known.contains(&(Some(&*flow.pod), Some(called)));
         let is_wanted = result == Outcome::Closed || evidence.may_lack_connections();
-        if !(is_new || is_wanted && are_many(failed, flow.traffic.calls())) {
+        if !(is_new || is_wanted && failed > 0) {
             return None;
         }
         // An event may have another name for its pod than the flow, so only the address is compared.
@@ -51,7 +52,6 @@ pub(super) fn of_clients<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
             called: Some(called),
             server: Some(called),
             server_pod: flow.last_owner.as_deref(),
-            are_lasting_resets: result == Outcome::Closed,
             is_start_unknown: true,
             failed,
             period: Some(Period {
@@ -74,8 +74,6 @@ pub(super) fn of_servers<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
         .iter()
         .flatten()
         .filter(|of| of.side == Side::Server);
-    let answering = flows.clone().filter(|of| of.traffic.answers > 0);
-    let answering: HashSet<(&str, u16)> = answering.map(|of| (&*of.pod, of.port)).collect();
     let known = known
         .iter()
         .filter(|of| matches!(of.what, What::Established(_)));
@@ -84,12 +82,7 @@ pub(super) fn of_servers<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
     let symptom = |flow: &'a Flow| {
         let (failed, result, rule) = failures(flow);
         let is_here = flow.last_owner.is_some() || flow.address.is_loopback();
-        // At a port that works, one may be a scanner that speaks another protocol.
-        let fewest = 1 + u64::from(answering.contains(&(&*flow.pod, flow.port)));
-        // A pod that ends loses the few requests that are on their way.
-        let fewest = if flow.pod_replaced { FEW } else { fewest };
-        if is_here || failed < fewest || known.contains(&*flow.pod) || flow.address.is_unspecified()
-        {
+        if is_here || failed == 0 || known.contains(&*flow.pod) || flow.address.is_unspecified() {
             return None;
         }
         let last = last_use(evidence, flow)?;
@@ -141,7 +134,7 @@ pub(super) fn of_dns_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
             }
         }
         errors.retain(|client, _| !client.is_loopback() && evidence.owner(*client).is_none());
-        if !are_many(errors.values().copied().fold(0, u64::saturating_add), all) {
+        if ratio(sum(errors.values().copied()), all) < SMALLEST_SHARE {
             continue;
         }
         let seconds = sample.loads.iter().flat_map(|load| &load.seconds);

@@ -1,7 +1,6 @@
 //! How many failures, or which share of the calls, mean something.
 
-/// Fewer failures than this need no action if their share is below [`SMALL_SHARE`] too: a scanner that meets a network
-/// policy, or a datagram lost in a burst.
+/// Fewer failures than this prove no cause, and make no node sick if their share is below [`SMALL_SHARE`] too.
 pub const FEW: u64 = 5;
 /// Retries hide a [`FEW`] failures if they are less than this share of the attempts.
 pub const SMALL_SHARE: f64 = 0.01;
@@ -33,11 +32,6 @@ pub const SCANNER_TRIES: usize = 2;
 /// because not every packet has an event.
 pub const fn is_most(part: u64, whole: u64) -> bool {
     part > 0 && part >= whole.div_ceil(2)
-}
-
-/// True if so many of the calls between a client and a server fail that a verdict needs an excuse to be `fine`.
-pub fn are_many(failed: u64, calls: u64) -> bool {
-    failed >= FEW && ratio(failed, calls) >= OUTAGE_SHARE
 }
 
 /// The share of a part, or 0 if the whole is 0.

@@ -1,7 +1,5 @@
 //! How pods start, restart, are probed and end.
 
-/// Fewer refusals than this by one pod may be normal: a restart or a rollout causes some.
-pub const ROUTINE_REFUSALS: u64 = 20;
 /// Seconds that a server gets to listen again, a firewall to reload its rules, and the agent to notice the end of a pod. Failures
 /// that end within them may come from a single restart.
 pub const RESTART_GRACE: f64 = 5.0;
@@ -15,14 +13,7 @@ pub const CLIENTS_NOTICE_END: f64 = 3.0;
 pub const NODE_FOLLOWS_ENDPOINTS: f64 = 10.0;
 /// Failures within so many seconds of each other are one burst. Clients that retry do so sooner.
 pub const BURST_PAUSE: f64 = 2.0;
-/// A monitor calls at most once in so many seconds: once a second, with some jitter. Faster calls are an application's work.
-pub const MONITOR_PAUSE: f64 = 0.9;
-/// A few calls at a fixed period of so many seconds or more are a monitor's: 10 s, with some jitter. A person retries sooner.
-pub const SCRAPE_PAUSE: f64 = 9.0;
-/// Three quarters of a monitor's probes come within this share of its period. An application's calls are less regular.
-pub const PROBE_JITTER: f64 = 0.15;
-/// Seconds for which a new pod may keep others waiting, on top of what its probes allow. An init container, which is made for
-/// waiting, gets twice as long. So does every client, unless the question names it.
+/// A Service is new for so many seconds, in which its first pods start.
 pub const FIRST_START: f64 = 60.0;
 /// From this share of the time on, waiting for a CPU explains why a server does not answer: it waits more than it can work.
 pub const CPU_STARVED_SHARE: f64 = 0.5;

@@ -212,7 +212,7 @@ fn events_from_before_the_clock_was_set_back_are_not_used() {
 }
 
 #[test]
-fn resets_are_a_finding_only_if_they_interrupt_calls_for_longer_than_a_restart() {
+fn resets_are_a_finding_only_if_they_interrupt_calls() {
     let resets = |interrupted: bool, seconds: Vec<u64>| {
         let more = json!({"interrupted": interrupted});
         Scene::new()
@@ -224,7 +224,7 @@ fn resets_are_a_finding_only_if_they_interrupt_calls_for_longer_than_a_restart()
         &["10 established connections of shop/cart to 10.0.0.9:80 were reset"],
     );
     assert_eq!(resets(false, (50..60).collect()).findings, []);
-    assert_eq!(resets(true, vec![50; 10]).findings, []);
+    assert_eq!(resets(true, vec![50; 10]).health, Health::Warning);
 }
 
 #[test]

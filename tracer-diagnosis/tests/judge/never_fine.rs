@@ -10,9 +10,7 @@ use proptest::{
     test_runner::{RngAlgorithm, TestRng},
 };
 use serde_json::{Value, from_value, json};
-use tracer_diagnosis::{
-    Health, evidence::Failure, judge, recordings, render::text::text, thresholds::are_many,
-};
+use tracer_diagnosis::{Health, evidence::Failure, judge, recordings, render::text::text};
 use tracer_model::snapshot::{Figures, Pod, Snapshot};
 use tracer_model::time::Time;
 
@@ -51,7 +49,6 @@ enum Client {
     Unknown,
     Ready,
     Unready,
-    Initializing,
     StatefulSet,
 }
 
@@ -99,13 +96,9 @@ impl Case {
             Lookup("server"),
             Lookup("port_unreachable"),
         ];
-        let client = pick(
-            random,
-            &[Unknown, Ready, Unready, Initializing, StatefulSet],
-        );
+        let client = pick(random, &[Unknown, Ready, Unready, StatefulSet]);
         let longest_wait = match client {
             StatefulSet => 300,
-            Initializing => 120,
             _ => 65,
         };
         Self {
@@ -295,9 +288,9 @@ impl Case {
             ));
             snapshot.node_facts.lifecycle.pods = parse(json!([{
                 "pod": "shop/cart", "addresses": ["10.244.1.2"], "created": created, "service": service, "ports": [80],
-                "initialized": (self.client != Client::Initializing).then_some(&created), "ready": is_ready.then_some(&created),
+                "ready": is_ready.then_some(&created),
             }, {
-                "pod": "shop/api", "addresses": ["10.244.1.7", "10.244.2.7"], "created": created, "initialized": created,
+                "pod": "shop/api", "addresses": ["10.244.1.7", "10.244.2.7"], "created": created,
                 "service": service, "deleted": self.gone_since(),
             }]));
         }
@@ -351,12 +344,7 @@ fn many_failures_are_never_fine() {
         };
         // The share of the events that are lost: none, most, or all.
         let kept = pick(&mut random, &[Some(1), Some(7), None]);
-        let others = if case.is_busy && kept.is_none() {
-            600
-        } else {
-            0
-        };
-        if !are_many(case.recent(), case.recent() + others) {
+        if case.recent() == 0 {
             continue;
         }
         let mut snapshot = case.snapshot(healthy.clone());

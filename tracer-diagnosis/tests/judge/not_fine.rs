@@ -125,6 +125,67 @@ fn error_answers_alone_reach_a_question_about_the_cluster() {
     assert_eq!(super::causes(&verdict), ["login-refused"]);
 }
 
+/// One flow of `shop/cart`, in which so many of 400 calls get an error. `past`: `None` without a rise, or whether the clean
+/// past is that of another address.
+fn with_errors(side: &str, (kind, code): (&str, u16), count: u64, past: Option<bool>) -> Answers {
+    let (mut snapshot, _) = recordings::load("fine");
+    let period = |answered: u64, failed: u64| serde_json::json!({"since": snapshot.time, "answered": answered, "failed": failed});
+    let rise = past.map(|replaced| {
+        serde_json::json!({"before": period(4000, 0), "after": period(400 - count, count), "replaced": replaced})
+    });
+    let flow = serde_json::json!([{
+        "pod": "shop/cart-7d9f8b6c5d-x2x4k", "side": side, "address": "203.0.113.9", "port": 3306, "answers": 400,
+        "outcomes": {"answered": 400}, "errors": [{"kind": kind, "code": code, "count": count}],
+        "past": {"all": period(400 - count, count), "fails_more": rise},
+    }]);
+    snapshot.flows = serde_json::from_value(flow).unwrap();
+    snapshot.node = "node1".into();
+    let observation = Observation {
+        snapshot,
+        ..Observation::default()
+    };
+    Answers {
+        observations: vec![Answer::of(observation)],
+        ..Answers::default()
+    }
+}
+
+#[track_caller]
+fn has_finding_in_every_view(answers: &Answers, health: Health) {
+    let pod = "pod=shop/cart-7d9f8b6c5d-x2x4k";
+    for subject in [pod, "workload=deployment/shop/cart", "node=node1", "all"] {
+        let verdict = ask(answers, &[subject]);
+        let found = (verdict.health, verdict.findings.len());
+        assert_eq!(found, (health, 1), "{subject}: {}", text(&verdict));
+    }
+}
+
+#[test]
+fn one_error_in_twenty_fails_only_above_a_clean_past() {
+    for side in ["client", "server"] {
+        for error in [("http_status", 503), ("mysql_login", 1045)] {
+            let with = |count, past| with_errors(side, error, count, past);
+            has_finding_in_every_view(&with(20, Some(false)), Health::FailsElsewhere);
+            has_finding_in_every_view(&with(20, None), Health::Warning);
+            has_finding_in_every_view(&with(1, None), Health::Warning);
+        }
+    }
+}
+
+#[test]
+fn errors_that_a_scanner_provokes_are_a_warning() {
+    for (error, count, past) in [
+        (("mysql_login", 1045), 400, None),
+        (("mysql_login", 1045), 400, Some(true)),
+        (("tls_to_plain", 0), 400, None),
+        (("http_status", 400), 300, Some(false)),
+        (("http_status", 429), 400, Some(false)),
+        (("server_alert", 40), 200, Some(false)),
+    ] {
+        has_finding_in_every_view(&with_errors("server", error, count, past), Health::Warning);
+    }
+}
+
 #[test]
 fn one_answer_does_not_clear_many_short_timeouts() {
     let (mut snapshot, _) = recordings::load("fine");

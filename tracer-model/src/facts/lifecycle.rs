@@ -38,9 +38,6 @@ pub struct PodLife {
     pub service: Option<String>,
     /// When its object was created.
     pub created: Time,
-    /// When its init containers had finished. `None` while they run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub initialized: Option<Time>,
     /// Since when it is ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<Time>,

@@ -70,11 +70,7 @@ impl NameFacts {
             }
             name.examples.clear();
             for replicas in name.found.iter_mut().flat_map(|of| &mut of.replicas) {
-                replicas.addresses.clear();
-                for start in [&mut replicas.first_start, &mut replicas.newest]
-                    .into_iter()
-                    .flatten()
-                {
+                if let Some(start) = &mut replicas.newest {
                     REDACTED.clone_into(&mut start.pod);
                 }
             }
@@ -247,8 +243,6 @@ pub struct FoundService {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Replicas {
-    /// The addresses of some.
-    pub addresses: Vec<IpAddr>,
     /// True if the pod that asks is one of them.
     pub has_client: bool,
     /// True if the name is that of a numbered replica that does not exist or is being deleted.
@@ -257,8 +251,6 @@ pub struct Replicas {
     pub troubled: bool,
     /// The newest one that is starting.
     pub newest: Option<Start>,
-    /// If they are the Service's first pods.
-    pub first_start: Option<Start>,
 }
 
 /// How a Service fits a name.

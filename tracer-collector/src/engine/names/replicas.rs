@@ -4,9 +4,6 @@ use tracer_model::facts::Replicas;
 
 use crate::pods::kubernetes::{Named, SelectedPod};
 
-/// Most addresses that are reported.
-const MOST: usize = 16;
-
 /// `host`: the label before the Service's name. `client`: `NS/NAME` of the pod that asks.
 pub fn of(named: &Named, host: Option<&str>, client: &str) -> Option<Replicas> {
     let service = named.service.as_ref()?;
@@ -26,10 +23,6 @@ pub fn of(named: &Named, host: Option<&str>, client: &str) -> Option<Replicas> {
     };
     let is_sibling = |name: &str, other| set_of(name).is_some_and(|set| set_of(other) == Some(set));
     Some(Replicas {
-        addresses: staying()
-            .flat_map(|pod| pod.life.addresses.iter().copied())
-            .take(MOST)
-            .collect(),
         has_client: selection
             .pods
             .iter()
@@ -42,7 +35,6 @@ pub fn of(named: &Named, host: Option<&str>, client: &str) -> Option<Replicas> {
         newest: unready()
             .filter_map(SelectedPod::start)
             .max_by(|a, b| a.since.cmp(&b.since)),
-        first_start: selection.start().filter(|_| service.has_first_pods),
     })
 }
 

@@ -192,7 +192,6 @@ pub(super) fn life(
         .as_deref()
         .filter(|value| is_plain(value, 63))?;
     let named = |name: &str| is_plain(name, 253).then(|| format!("{namespace}/{name}"));
-    let since = |condition| status?.since(condition, "True").map(Time::seconds);
     // `deletionTimestamp` is the end of the grace period.
     let grace = Duration::from_secs(
         metadata
@@ -209,8 +208,9 @@ pub(super) fn life(
         addresses,
         service: subdomain.and_then(named),
         created: Time::seconds(at(metadata.creation_timestamp.as_ref()?)),
-        initialized: since("Initialized"),
-        ready: since("Ready"),
+        ready: status
+            .and_then(|of| of.since("Ready", "True"))
+            .map(Time::seconds),
         deleted: deleted.map(Time::seconds),
         // The containers of a deleted pod are stopped, and may exit with any code.
         troubled: deleted.is_none() && status.is_some_and(PodStatus::is_troubled),

@@ -4,11 +4,11 @@ use tracer_common::protocol::error::Kind;
 use tracer_model::flow::Side;
 
 use super::ends::{Ends, Words};
-use crate::cause_id::CauseId;
+use crate::cause_id::{CauseId, Trait};
 use crate::causes::tense::say;
 
-pub const TLS_TO_PLAIN: CauseId = CauseId::new("tls-to-plain-port");
-pub const PLAIN_TO_TLS: CauseId = CauseId::new("plain-to-tls-port");
+pub const TLS_TO_PLAIN: CauseId = CauseId::new("tls-to-plain-port").with(&[Trait::OnlyTheError]);
+pub const PLAIN_TO_TLS: CauseId = CauseId::new("plain-to-tls-port").with(&[Trait::OnlyTheError]);
 
 const WHICH_END: &str = "which setting is wrong: the client's scheme or port, a Service's targetPort, or the server's TLS";
 

@@ -1,6 +1,6 @@
 //! The error answers and failed handshakes of a flow, sorted by the problem that they show.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::SystemTime};
 
 use tracer_common::protocol::{
     Protocol,
@@ -10,6 +10,8 @@ use tracer_model::{
     flow::{Flow, Traffic},
     protocol::{ErrorCount, ProtocolError},
 };
+
+use crate::evidence::lifecycle::Life;
 
 /// The alerts with which a client leaves without a complaint: `close_notify` and `user_canceled`.
 const GOODBYES: [u8; 2] = [0, 90];
@@ -104,6 +106,10 @@ pub struct Errors<'a> {
     pub seen_as: Option<IpAddr>,
     /// How many such errors the first server has with all its clients; 0 if that is not known.
     pub at_server: u64,
+    /// True if the flow is the server's end, and its client is neither a known pod nor a probe of the node.
+    pub is_from_outside: bool,
+    /// The stages of the servers, each with the time of the last error by its node's clock. Empty unless all are known.
+    pub lives: Vec<(Life<'a>, SystemTime)>,
 }
 
 impl Errors<'_> {

@@ -2,13 +2,12 @@
 
 use tracer_common::tcp::Outcome;
 use tracer_model::event::{DropReason, FailureKind, Signal};
+use tracer_model::fails::FEWEST_FAILED;
 
 use super::Fault;
 use crate::evidence::{Events, Evidence, counters::Counters, failure::median_wait};
 use crate::symptoms::{Symptom, What, count::is_every_try};
-use crate::thresholds::{
-    CLIENTS_STOPPED, FEW, LONGEST_FLAP, OVER_AFTER, PATTERN, PAUSE_VARIES, SAMPLE,
-};
+use crate::thresholds::{CLIENTS_STOPPED, LONGEST_FLAP, OVER_AFTER, PATTERN, PAUSE_VARIES, SAMPLE};
 
 impl Fault<'_> {
     /// True if the failures have stopped for longer than their pace explains, and calls of the same pods have succeeded since.
@@ -112,7 +111,7 @@ fn was_given_up(evidence: &Evidence, symptom: &Symptom) -> bool {
         return false;
     }
     let Some(last) = symptom.packet().filter(|_| symptom.what == What::Packets) else {
-        return symptom.failed < FEW
+        return symptom.failed < FEWEST_FAILED
             && is_every_try(evidence, symptom)
             && !has_got_endpoint(evidence, symptom);
     };
@@ -124,7 +123,7 @@ fn was_given_up(evidence: &Evidence, symptom: &Symptom) -> bool {
         };
         is_same && flow.traffic.idle_seconds < evidence.counters.age(last.time)
     });
-    last.opens && !has_worked && !evidence.callers.is_monitor(last)
+    last.opens && !has_worked && !evidence.callers.keeps_trying(last)
 }
 
 /// True if a Service had no endpoint for these calls, and has sent a later one to a pod. That one may fail for another reason.

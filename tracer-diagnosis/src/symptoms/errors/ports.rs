@@ -32,10 +32,6 @@ pub type Place<'a> = (&'a str, u16);
 pub struct Port {
     /// Of all clients, without probes.
     pub traffic: Traffic,
-    /// Of the clients that are no known pods, without probes.
-    pub outside: Traffic,
-    /// The seconds from the first to the last error of those. `None` without events.
-    pub outside_seconds: Option<f64>,
     /// True if it has answered anybody with TLS.
     pub has_tls: bool,
     /// The errors of all clients and probes.
@@ -109,11 +105,7 @@ impl<'a> Ports<'a> {
                 .extend(sockets.map(|key| (key, (flow.address, place))));
         }
         let clients = flows.iter().filter(|(of, _)| !self.is_probe(of));
-        let outside = clients.clone().filter(|(of, _)| self.is_outside(of));
-        let events: Events = outside.clone().flat_map(|(_, all)| *all).copied().collect();
         port.traffic = clients.map(|(of, _)| &of.traffic).sum();
-        port.outside = outside.map(|(of, _)| &of.traffic).sum();
-        port.outside_seconds = (!events.is_empty()).then(|| events.sorted().duration());
         self.with_errors.insert(place, port);
     }
 

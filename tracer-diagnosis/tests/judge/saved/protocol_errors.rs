@@ -69,30 +69,6 @@ fn rare_failures_of_a_server_do_not_explain_its_500() {
 }
 
 #[test]
-fn a_few_errors_and_a_minority_of_refusals_are_fine() {
-    for (code, count, fails) in [
-        (503, 9, false),
-        (503, 10, true),
-        (429, 10, true),
-        (403, 500, false),
-        (403, 501, true),
-    ] {
-        let answers = with(
-            load("expired-certificate"),
-            "browser",
-            Side::Client,
-            |flow| {
-                flow.traffic.answers = 1000;
-                for of in &mut flow.traffic.errors {
-                    (of.error.code, of.count) = (code, count);
-                }
-            },
-        );
-        assert_eq!(!chains(&answers).is_empty(), fails, "{count} of {code}");
-    }
-}
-
-#[test]
 fn the_node_of_a_tls_server_explains_the_resets_of_its_plain_client() {
     for pod in ["s903/cart", "s903/manager"] {
         let answers = about(load("plain-to-tls"), pod);

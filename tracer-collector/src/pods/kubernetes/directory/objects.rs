@@ -208,7 +208,7 @@ pub(super) fn startup_seconds(pod: &PodObject) -> u64 {
 
 /// True if the slices were written no more often than is needed to add their endpoints and to make them ready. The slices
 /// have then never had other pods.
-pub(super) fn has_first_pods(slices: &[EndpointSlice]) -> bool {
+fn has_first_pods(slices: &[EndpointSlice]) -> bool {
     slices.iter().all(|slice| {
         let is_serving = |endpoint: &&Endpoint| {
             endpoint.conditions.as_ref().and_then(|state| state.serving) == Some(true)

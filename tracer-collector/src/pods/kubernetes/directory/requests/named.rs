@@ -9,10 +9,7 @@ use tracer_model::text::printable;
 
 use super::{Kind, Requests, select};
 use crate::pods::kubernetes::{
-    directory::{
-        objects::{changed, has_first_pods},
-        selection::Selection,
-    },
+    directory::{objects::changed, selection::Selection},
     names::is_plain,
 };
 
@@ -53,8 +50,6 @@ pub struct NamedService {
     pub publishes_unready: bool,
     /// For a headless Service: its pods.
     pub pods: Option<Selection>,
-    /// True if the Service has never had other pods than its current ones.
-    pub has_first_pods: bool,
 }
 
 impl Requests {
@@ -102,7 +97,6 @@ impl Requests {
             nameless_pods: BTreeSet::new(),
             publishes_unready: spec.publish_not_ready_addresses == Some(true),
             pods: None,
-            has_first_pods: false,
             since: changed(&own.metadata, now),
         };
         if spec.cluster_ip.as_deref() == Some("None") {
@@ -123,7 +117,6 @@ impl Requests {
             service.ready_hosts = Some(ready().map(host_name).collect());
             let changes = slices.iter().map(|slice| changed(&slice.metadata, now));
             service.since = changes.fold(service.since, SystemTime::max);
-            service.has_first_pods = has_first_pods(&slices.items);
             let size: usize = slices.iter().map(|slice| slice.endpoints.len()).sum();
             if let Some(selector) = spec
                 .selector
