@@ -467,7 +467,8 @@ impl Engine {
         snapshot.looked_up = self
             .looked_up
             .as_ref()
-            .map(|log| lock(log).all(is_replaced));
+            .map(|log| lock(log).all(is_replaced))
+            .into();
     }
 
     fn fresh_snapshot(&self, detail: Detail) -> Result<Snapshot> {
@@ -525,11 +526,8 @@ impl Engine {
         report.pauses.correct(&mut snapshot, &self.hub, self.port);
         if runs(Hook::Tcp) && runs(Hook::Dns) {
             let (flows, omitted) = lock(&self.flows).now();
-            (snapshot.flows, snapshot.flows_omitted) = (Some(flows), omitted);
-        }
-        snapshot.connects_by_server =
-            (snapshot.flows.is_some()).then(|| lock(&self.flows).connects());
-        if snapshot.flows.is_some() {
+            (snapshot.flows, snapshot.flows_omitted) = (flows.into(), omitted);
+            snapshot.connects_by_server = lock(&self.flows).connects().into();
             lock(&self.peer_sums).fill(&mut snapshot);
         }
         if let Some(directory) = &self.directory {

@@ -70,5 +70,6 @@ pub fn load(name: &str) -> (Snapshot, Vec<Failure>) {
 /// Parses a snapshot and the lines of events.
 pub fn parse(snapshot: &str, events: &str) -> (Snapshot, Vec<Failure>) {
     let events = events.lines().filter_map(Failure::parse);
-    (serde_json::from_str(snapshot).unwrap(), events.collect())
+    let snapshot = serde_json::from_str(snapshot).and_then(Snapshot::from_stored);
+    (snapshot.unwrap(), events.collect())
 }

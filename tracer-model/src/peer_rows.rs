@@ -29,11 +29,9 @@ pub fn shorten(snapshot: &mut Snapshot, most: usize) {
 
 /// Keeps only the rows of these pods.
 pub fn retain(snapshot: &mut Snapshot, is_kept: impl Fn(&str) -> bool) {
-    fn of_list<R: Row>(rows: &mut Option<Vec<R>>, is_kept: impl Fn(&str) -> bool) {
-        if let Some(rows) = rows {
-            rows.retain(|row| is_kept(row.group().0));
-            rows.shrink_to_fit();
-        }
+    fn of_list<R: Row>(rows: &mut Vec<R>, is_kept: impl Fn(&str) -> bool) {
+        rows.retain(|row| is_kept(row.group().0));
+        rows.shrink_to_fit();
     }
     of_list(&mut snapshot.datagrams, &is_kept);
     of_list(&mut snapshot.lookups_by_server, &is_kept);
@@ -41,8 +39,7 @@ pub fn retain(snapshot: &mut Snapshot, is_kept: impl Fn(&str) -> bool) {
 
 /// The number of rows in both lists.
 pub fn len(snapshot: &Snapshot) -> usize {
-    snapshot.datagrams.as_ref().map_or(0, Vec::len)
-        + snapshot.lookups_by_server.as_ref().map_or(0, Vec::len)
+    snapshot.datagrams.len() + snapshot.lookups_by_server.len()
 }
 
 trait Row: Sized {
@@ -56,10 +53,10 @@ trait Row: Sized {
 }
 
 /// Returns how many rows with an address were merged or removed.
-fn limit<R: Row>(rows: &mut Option<Vec<R>>, most: usize) -> usize {
-    let Some(rows) = rows.as_mut().filter(|all| all.len() > most) else {
+fn limit<R: Row>(rows: &mut Vec<R>, most: usize) -> usize {
+    if rows.len() <= most {
         return 0;
-    };
+    }
     let named = |rows: &[R]| rows.iter().filter(|row| !row.is_merged()).count();
     let before = named(rows);
     let mut groups: BTreeMap<_, Vec<R>> = BTreeMap::new();

@@ -3,15 +3,20 @@
 //!
 //! The plugin keeps thousands of snapshots. So short texts in long lists are `CompactString`s, which need no allocation.
 
+mod collected;
 mod small_map;
+mod upgrade;
 
-use std::{collections::BTreeMap, net::IpAddr, ops::Not, time::SystemTime};
+use std::{collections::BTreeMap, net::IpAddr, ops::Not};
 
 use compact_str::CompactString;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::small_map::SmallMap;
+pub use self::{
+    collected::{Collected, Part},
+    small_map::SmallMap,
+};
 use crate::facts::NodeFacts;
 use crate::{
     event::{EpisodeCause, FailureKind, Family, Field, PressureState, Signal},
@@ -75,10 +80,10 @@ pub struct Snapshot {
     /// Pods that became known in the last 15 minutes: they may not listen yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_pods: Vec<NewPod>,
-    /// `NS/NAME` of those of `pods` that no longer exist, sorted. An older agent does not report them.
+    /// `NS/NAME` of those of `pods` that no longer exist, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted_pods: Vec<String>,
-    /// What other nodes may call here. An older agent does not report it.
+    /// What other nodes may call here.
     #[serde(default)]
     pub addresses: Addresses,
     /// Inode of the agent's network namespace, which is the node's with the chart's defaults.
@@ -87,40 +92,45 @@ pub struct Snapshot {
     /// Failed calls to peers, by name.
     #[serde(default)]
     pub peers: Vec<Peer>,
-    /// What may explain the failures. An older agent does not report it.
+    /// What may explain the failures.
     #[serde(default, skip_serializing_if = "NodeFacts::is_empty")]
     #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
     pub node_facts: NodeFacts,
-    /// The established connections of the window. `None` if they are not known, as with an older agent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub flows: Option<Vec<Flow>>,
+    /// The established connections of the window. Missing if they were not collected.
+    #[serde(default, skip_serializing_if = "Collected::is_missing")]
+    #[schemars(with = "Option<Vec<Flow>>")]
+    pub flows: Collected<Flow>,
     /// How many flows were left out for a limit, and are in no sum.
     #[serde(default, skip_serializing_if = "crate::peer_counts::is_zero")]
     pub flows_omitted: u64,
-    /// The connects of the window that have failed or still wait. `None` if they are not known, as with an older agent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub connects_by_server: Option<Vec<Connects>>,
+    /// The connects of the window that have failed or still wait. Missing if they were not collected.
+    #[serde(default, skip_serializing_if = "Collected::is_missing")]
+    #[schemars(with = "Option<Vec<Connects>>")]
+    pub connects_by_server: Collected<Connects>,
     /// Only in an observation: how many entries of `connects_by_server` were left out for its size, and are in no sum.
     #[serde(default, skip_serializing_if = "crate::peer_counts::is_zero")]
     pub connects_omitted: u64,
     /// Only in an observation about a node or the cluster: true if the node had calls in the window, even if they are left out.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub had_calls: bool,
-    /// The UDP traffic of the window other than DNS. `None` if it is not known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub datagrams: Option<Vec<Datagrams>>,
-    /// The lookups of the window by pod and server. `None` if they are not known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lookups_by_server: Option<Vec<ServerLookups>>,
+    /// The UDP traffic of the window other than DNS. Missing if it was not collected.
+    #[serde(default, skip_serializing_if = "Collected::is_missing")]
+    #[schemars(with = "Option<Vec<Datagrams>>")]
+    pub datagrams: Collected<Datagrams>,
+    /// The lookups of the window by pod and server. Missing if they were not collected.
+    #[serde(default, skip_serializing_if = "Collected::is_missing")]
+    #[schemars(with = "Option<Vec<ServerLookups>>")]
+    pub lookups_by_server: Collected<ServerLookups>,
     /// The names that pods have looked up, with their answers. Only with `names=true` at the Unix socket, and not with `--redact-names`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub looked_up: Option<Vec<LookedUp>>,
+    #[serde(default, skip_serializing_if = "Collected::is_missing")]
+    #[schemars(with = "Option<Vec<LookedUp>>")]
+    pub looked_up: Collected<LookedUp>,
     /// What is missing in `datagrams` and `lookups_by_server`, for all pods together.
     #[serde(default, skip_serializing_if = "RowsCut::is_empty")]
     pub peer_rows_cut: RowsCut,
-    /// True if the agent reads the headers of protocols (`--protocol-headers`). An older agent does not report it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reads_headers: Option<bool>,
+    /// True if the agent reads the headers of protocols (`--protocol-headers`).
+    #[serde(default)]
+    pub reads_headers: bool,
     /// What is not attributed yet, by hook.
     pub unattributed_pending: BTreeMap<String, u64>,
     /// One for each pod, and for each other owner, such as `(host)`.
@@ -128,11 +138,6 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// When the agent began to look; an older one does not report it, and counts from there.
-    pub fn watched_since(&self) -> SystemTime {
-        self.watched_since.known().unwrap_or(*self.since)
-    }
-
     /// True if the node or one of its pods made or got a call in the window. Probes count.
     pub fn has_calls(&self) -> bool {
         let total = &self.total;
@@ -143,10 +148,10 @@ impl Snapshot {
         self.had_calls
             || [Signal::Dns, Signal::Connect].into_iter().any(has_attempts)
             || total.dns.served.iter().any(|(_, count)| *count > 0)
-            || self.connects_by_server.iter().flatten().next().is_some()
-            || self.flows.iter().flatten().next().is_some()
-            || self.datagrams.iter().flatten().next().is_some()
-            || self.lookups_by_server.iter().flatten().next().is_some()
+            || !self.connects_by_server.is_empty()
+            || !self.flows.is_empty()
+            || !self.datagrams.is_empty()
+            || !self.lookups_by_server.is_empty()
     }
 }
 
@@ -222,10 +227,10 @@ pub struct Episode {
     pub recent_failed: u64,
     /// All attempts of the signal within the window.
     pub recent_attempts: u64,
-    /// Those from the second of the window's first failure on. An older agent does not report them.
+    /// Those from the second of the window's first failure on. `None` if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recent_attempts_since_failure: Option<u64>,
-    /// When an attempt of the signal last succeeded, to the second, RFC 3339, UTC. An older agent does not report it.
+    /// When an attempt of the signal last succeeded, to the second, RFC 3339, UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success: Option<Time>,
 }
@@ -312,7 +317,7 @@ pub struct Hook {
     pub lost: u64,
     /// Records held back by `--event-rate`.
     pub suppressed: u64,
-    /// When a record was last lost or held back, RFC 3339, UTC. An older agent does not report it.
+    /// When a record was last lost or held back, RFC 3339, UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_lost: Option<Time>,
 }
@@ -365,10 +370,10 @@ pub struct Figures {
     /// Failures ÷ attempts over the window, by signal (`dns`, `neighbour`, `connect`); none without
     /// attempts.
     pub failure_ratio: SmallMap<f64>,
-    /// The lookups (`dns`) and connects (`connect`) of the window, also without failures. An older agent does not report them.
+    /// The lookups (`dns`) and connects (`connect`) of the window, also without failures.
     #[serde(default, skip_serializing_if = "SmallMap::is_empty")]
     pub recent_attempts: SmallMap<u64>,
-    /// The lookups of the window with the outcome `noerror`. `None` without lookups, and from an older agent.
+    /// The lookups of the window with the outcome `noerror`. `None` without lookups, or if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recent_found: Option<u64>,
     /// TCP connection attempts that ended, by result; empty without any.
@@ -378,7 +383,7 @@ pub struct Figures {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub connections: BTreeMap<String, BTreeMap<String, u64>>,
     /// Since when connections that it accepted have failed, without a pause as long as the window: by outcome, to the second,
-    /// RFC 3339, UTC. An older agent does not report it.
+    /// RFC 3339, UTC.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub server_failures_since: BTreeMap<String, Time>,
     /// Established connections that the peer reset.
@@ -488,9 +493,9 @@ pub struct Dns {
     /// Truncated answers, after which the client has to ask over TCP.
     #[serde(default)]
     pub truncated: u64,
-    /// Truncated answers in the window. An older agent does not report it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub recent_truncated: Option<u64>,
+    /// Truncated answers in the window.
+    #[serde(default)]
+    pub recent_truncated: u64,
     /// Answers after the deadline.
     pub late: u64,
     /// Answers that match no query.

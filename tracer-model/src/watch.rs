@@ -144,7 +144,7 @@ impl NodeCalls {
             (name, (Calls::of(&of.figures, unresolved), narrow(entries)))
         });
         let mut by_name: BTreeMap<String, (Calls, u32)> = figures.collect();
-        for flow in snapshot.flows.iter().flatten() {
+        for flow in snapshot.flows.iter() {
             // A proxy in the pod sends each request again.
             let is_call = flow.side == Side::Client && !flow.via_proxy && !flow.is_inside_pod();
             if let Some((calls, _)) = by_name.get_mut(&flow.pod).filter(|_| is_call) {

@@ -26,7 +26,7 @@ impl Inquiry<'_> {
         to: Option<To>,
     ) -> Result<Answers> {
         let mut snapshots = (answers.observations.iter()).map(|of| &of.observation.snapshot);
-        if snapshots.all(|of| of.datagrams.as_ref().is_none_or(Vec::is_empty)) {
+        if snapshots.all(|of| of.datagrams.is_empty()) {
             return Ok(answers);
         }
         let view = judge(&mut answers, move |all| all.calls(to.as_ref())).await??;

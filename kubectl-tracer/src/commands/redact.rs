@@ -104,7 +104,7 @@ pub fn deleted_pods(scope: &Scope, answers: &[Answer]) -> Vec<String> {
     let mut all = BTreeSet::new();
     for snapshot in answers.iter().map(|of| &of.observation.snapshot) {
         all.extend(snapshot.pods.iter().map(words::name));
-        all.extend(snapshot.flows.iter().flatten().map(|of| of.pod.clone()));
+        all.extend(snapshot.flows.iter().map(|of| of.pod.clone()));
         all.extend(
             snapshot
                 .addresses

@@ -123,7 +123,7 @@ impl Contents {
             let (snapshot, events) = (&answer.observation.snapshot, &answer.observation.events);
             all.pods.extend(snapshot.pods.iter().map(words::name));
             all.pods
-                .extend(snapshot.flows.iter().flatten().map(|flow| flow.pod.clone()));
+                .extend(snapshot.flows.iter().map(|flow| flow.pod.clone()));
             for peer in events.iter().filter_map(|event| event.peer.as_ref()) {
                 all.pods.extend(peer.pod.clone());
                 all.services.extend(peer.service.clone());

@@ -178,20 +178,20 @@ fn failing(snapshot: &Snapshot) -> Failing {
             add(&format!("{}/{}", pod.namespace, pod.pod), None);
         }
     }
-    for flow in snapshot.flows.iter().flatten() {
+    for flow in snapshot.flows.iter() {
         if flow.traffic.counts().failed > 0 || is_worse(flow.past.as_deref()) {
             add(&flow.pod, Some(flow.address));
         }
     }
-    for row in snapshot.connects_by_server.iter().flatten() {
+    for row in snapshot.connects_by_server.iter() {
         add(&row.pod, Some(row.called.ip()));
     }
-    for row in snapshot.datagrams.iter().flatten() {
+    for row in snapshot.datagrams.iter() {
         if !row.errors.is_empty() || is_worse(row.past.as_deref()) {
             add(&row.pod, Some(row.address));
         }
     }
-    for row in snapshot.lookups_by_server.iter().flatten() {
+    for row in snapshot.lookups_by_server.iter() {
         if row.failed > 0 {
             add(&row.pod, Some(row.server.ip()));
         }

@@ -47,7 +47,6 @@ pub fn of(
     let unanswered = snapshot
         .flows
         .iter()
-        .flatten()
         .filter(|flow| flow.traffic.failed() > 0)
         .map(|flow| flow.pod.clone());
     let failing: HashSet<String> = failing

@@ -243,7 +243,7 @@ impl PeerSums {
             }
         }
         drop((resolver, table));
-        (snapshot.datagrams, snapshot.lookups_by_server) = (Some(datagrams), Some(lookups));
+        (snapshot.datagrams, snapshot.lookups_by_server) = (datagrams.into(), lookups.into());
         snapshot.peer_rows_cut.uncounted = self.lost.1.sum().0[0];
         peer_rows::shorten(snapshot, MOST);
     }

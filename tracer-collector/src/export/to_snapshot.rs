@@ -149,16 +149,16 @@ pub fn snapshot(report: &NodeReport, detail: Detail) -> Snapshot {
             sandboxes: report.sandboxes.iter().map(ToString::to_string).collect(),
             ..(*report.node_facts).clone()
         },
-        flows: None,
+        flows: snapshot::Collected::default(),
         flows_omitted: 0,
         had_calls: false,
-        connects_by_server: None,
+        connects_by_server: snapshot::Collected::default(),
         connects_omitted: 0,
-        datagrams: None,
-        lookups_by_server: None,
-        looked_up: None,
+        datagrams: snapshot::Collected::default(),
+        lookups_by_server: snapshot::Collected::default(),
+        looked_up: snapshot::Collected::default(),
         peer_rows_cut: RowsCut::default(),
-        reads_headers: Some(agent.reads_headers),
+        reads_headers: agent.reads_headers,
         unattributed_pending: Hook::ALL
             .iter()
             .map(|hook| (hook.name().to_owned(), figures.pending[*hook as usize]))
@@ -427,7 +427,7 @@ fn figures_of(
             causes: detail.counts(causes().zip(dns.causes)),
             slow: detail.counts(causes().zip(dns.slow)),
             truncated: dns.truncated,
-            recent_truncated: Some(figures.recent_truncated),
+            recent_truncated: figures.recent_truncated,
             late: dns.late,
             unmatched: dns.unmatched,
             untracked: dns.untracked,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::iter::repeat_n;
 
 use tracer_common::{ending::Ending as Outcome, tcp};
-use tracer_model::{event::Kind, flow::Traffic};
+use tracer_model::{event::Kind, flow::Traffic, snapshot::Part};
 
 use super::{
     common::common,
@@ -158,7 +158,7 @@ pub(crate) fn of_pair<'a>(pair: &Pair<'a>) -> BTreeMap<&'static str, Calls<'a>> 
             .max((stopped.count() as u64).min(traffic.open));
         calls.longest_wait = traffic.longest_wait_seconds;
     }
-    if counters.snapshot.connects_by_server.is_some() {
+    if !counters.snapshot.lacks(Part::Connects) {
         let (calls, connects) = (
             all.entry("connecting").or_default(),
             sources.connects.iter(),

@@ -140,7 +140,7 @@ impl<'a> Book<'a> {
         let (snapshot, facts) = (evidence.counters.snapshot, evidence.facts());
         self.deleted
             .extend(snapshot.deleted_pods.iter().map(String::as_str));
-        for flow in snapshot.flows.iter().flatten() {
+        for flow in snapshot.flows.iter() {
             if let Some(owner) = &flow.last_owner {
                 self.add(flow.address, Some(owner), Some(name));
             }

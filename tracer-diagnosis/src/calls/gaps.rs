@@ -22,7 +22,7 @@ pub(crate) fn period(cluster: &Cluster) -> f64 {
 
 fn watched(node: Node) -> f64 {
     let snapshot = node.evidence.counters.snapshot;
-    let running = snapshot.time.duration_since(snapshot.watched_since());
+    let running = snapshot.time.duration_since(*snapshot.watched_since);
     running
         .map_or(f64::MAX, |time| time.as_secs_f64())
         .min(snapshot.window_seconds)
@@ -38,9 +38,9 @@ pub(crate) fn of(
     let (scope, pairs) = (question.scope, || {
         groups.iter().flat_map(|group| &group.pairs)
     });
-    let mut gaps: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    let mut add = |gap, node: &Node<'_>| {
-        gaps.entry(gap)
+    let mut gaps: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    let mut add = |gap: &str, node: &Node<'_>| {
+        gaps.entry(gap.to_owned())
             .or_default()
             .insert(cluster.node(node.name).map_or("", |of| of.name));
     };
@@ -61,25 +61,14 @@ pub(crate) fn of(
         let serves_dns = counters.pods.keys().any(|pod| {
             (scope.has_pod(pod) || scope.has_node(node.name)) && counters.serves_dns(pod)
         });
+        if let Some(parts) = snapshot.not_collected() {
+            add(&format!("the agent did not count {parts}"), node);
+        }
         let all = [
             (
-                snapshot.flows.is_none(),
-                "the agent reports no connections that work",
-            ),
-            (
-                snapshot.connects_by_server.is_none(),
-                "the agent reports no connects that still wait",
-            ),
-            (
-                snapshot.datagrams.is_none(),
-                "the agent reports only the UDP datagrams that were dropped",
-            ),
-            (
-                snapshot.lookups_by_server.is_none(),
-                "the agent does not count lookups by server",
-            ),
-            (
-                (snapshot.looked_up.iter().flatten())
+                snapshot
+                    .looked_up
+                    .iter()
                     .any(|of| of.omitted > 0 && scope.has_pod(&of.pod)),
                 "the agent has left out some looked-up names",
             ),

@@ -240,7 +240,7 @@ impl<'a> Pairs<'a, '_> {
     }
 
     fn add_datagrams(&mut self, node: Node<'a>) {
-        for datagrams in node.evidence.counters.snapshot.datagrams.iter().flatten() {
+        for datagrams in node.evidence.counters.snapshot.datagrams.iter() {
             let Datagrams {
                 pod, address, port, ..
             } = datagrams;
@@ -481,7 +481,7 @@ impl<'a> Pair<'a> {
             .into_iter()
             .chain(self.receivers())
             .collect();
-        // An older agent does not count lookups by server.
+        // A row of lookups may have no server.
         let port = self
             .port
             .or((self.transport == Transport::Dns).then_some(DNS_PORT));

@@ -236,7 +236,7 @@ pub struct Name {
     pub server: String,
     /// The pods that asked.
     pub pods: Vec<String>,
-    /// The calls of the resolver that were seen. `null` for an older agent, and if names are hidden.
+    /// The calls of the resolver that were seen. `null` if the agent has not reported the names.
     pub lookups: Option<u64>,
     /// True if there may have been more.
     pub sampled: bool,

@@ -172,7 +172,7 @@ fn has_working_endpoint(case: &Case, route: &Route, failing: &[SocketAddr]) -> b
         .flat_map(|of| &of.slices)
         .flat_map(|slice| &slice.ready);
     let age = main.events.first().map_or(0.0, |of| counters.age(of.time));
-    let mut flows = counters.snapshot.flows.iter().flatten();
+    let mut flows = counters.snapshot.flows.iter();
     matches!(main.what, What::Counted(_))
         && ready.any(|at| {
             failing

@@ -292,7 +292,7 @@ fn of_pair<'a>(row: usize, pair: &'a Pair<'a>) -> Vec<Candidate<'a>> {
     all
 }
 
-/// The lookups of a pair that got an address. Older agents have only their number.
+/// The lookups of a pair that got an address. If the agent has not reported the names, there is only their number.
 fn answered_names<'a>(pair: &Pair<'a>) -> Vec<(Option<&'a str>, u64)> {
     let Some((pod, counted)) = pair
         .entry

@@ -113,8 +113,8 @@ impl<'a> Counters<'a> {
         (failed, attempts.max(failed))
     }
 
-    /// A pod's attempts in the window. An older agent has their number only if some have failed, and else only shows that there
-    /// was one.
+    /// A pod's attempts in the window. If none has failed, an observation may leave their number out, and only show that
+    /// there was one.
     pub fn attempts(&self, pod: &str, signal: Signal) -> u64 {
         let counted = self
             .figures(Some(pod))
@@ -146,7 +146,7 @@ impl<'a> Counters<'a> {
     /// When the pod was created. `None` if that was long ago, or is not known because the agent is younger.
     pub fn created(&self, pod: &str) -> Option<SystemTime> {
         let since = *self.new_pods.get(pod)?.since;
-        let watched = self.snapshot.watched_since();
+        let watched = *self.snapshot.watched_since;
         (seconds_between(watched, since).abs() > FIRST_POD_LIST).then_some(since)
     }
 
@@ -203,10 +203,7 @@ impl<'a> Counters<'a> {
         let snapshot = self.snapshot;
         // The agent does not know yet what was lost since its last reading.
         let recent = LONGEST_ATTEMPT + snapshot.window_seconds + snapshot.read_age_seconds;
-        match &hook.last_lost {
-            Some(at) => self.age(*at) <= recent,
-            None => hook.lost > 0 || hook.suppressed > 0,
-        }
+        hook.last_lost.is_some_and(|at| self.age(at) <= recent)
     }
 
     /// True if the agent knows pods of a cluster, so that its users have `kubectl`.
@@ -237,7 +234,5 @@ mod tests {
         assert!(!lacks(0, None));
         assert!(!lacks(7, Some("2026-01-01T12:00:00Z")));
         assert!(lacks(7, Some("2026-01-02T11:58:00Z")));
-        // An older agent does not report when.
-        assert!(lacks(7, None));
     }
 }

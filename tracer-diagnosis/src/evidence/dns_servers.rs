@@ -232,10 +232,10 @@ fn over_tcp<'a>(counters: &Counters<'a>, events: &Events<'a>) -> Vec<Forwarder<'
     }
     let forwarder = |(pod, connect): (&'a str, &Failure)| {
         let (upstream, snapshot) = (connect.destination?, counters.snapshot);
-        let mut connects = snapshot.connects_by_server.iter().flatten();
+        let mut connects = snapshot.connects_by_server.iter();
         let (failed, attempts) =
             if let Some(own) = connects.find(|of| of.pod == pod && of.called == upstream) {
-                let flows = snapshot.flows.iter().flatten();
+                let flows = snapshot.flows.iter();
                 let working = flows.filter(|of| of.pod == pod && of.called() == Some(upstream));
                 let failed = own.all_failed().saturating_add(own.overdue);
                 (

@@ -172,9 +172,10 @@ pub struct Lookups<'a> {
 impl<'a> Lookups<'a> {
     /// Takes the events of the window.
     pub fn of(counters: &Counters<'a>, events: &Events<'a>) -> Self {
-        let Some(clients) = &counters.snapshot.looked_up else {
+        let clients = &counters.snapshot.looked_up;
+        if clients.is_empty() {
             return Self::default();
-        };
+        }
         let mut failed = failed_steps(counters, events);
         let of_pod = |client: &'a LookedUp| {
             let answered = client.answers.iter().take(MOST_ANSWERS).map(answered_step);

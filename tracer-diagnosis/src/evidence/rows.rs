@@ -22,18 +22,22 @@ pub struct Rows<'a> {
 
 impl<'a> Rows<'a> {
     pub(super) fn of(snapshot: &'a Snapshot) -> Self {
-        let flows = snapshot.flows.iter().flatten();
+        let flows = snapshot.flows.iter();
         let of_flows = (flows.clone()).filter_map(|of| {
             Some((
                 (&*of.pod, Transport::Tcp, of.called()?),
                 of.past.as_deref()?,
             ))
         });
-        let connects = (snapshot.connects_by_server.iter().flatten())
+        let connects = snapshot
+            .connects_by_server
+            .iter()
             .filter_map(|of| Some(((&*of.pod, Transport::Tcp, of.called), of.past.as_deref()?)));
-        let lookups = (snapshot.lookups_by_server.iter().flatten())
+        let lookups = snapshot
+            .lookups_by_server
+            .iter()
             .filter_map(|of| Some(((&*of.pod, Transport::Dns, of.server), of.past.as_deref()?)));
-        let datagrams = snapshot.datagrams.iter().flatten();
+        let datagrams = snapshot.datagrams.iter();
         let datagrams = datagrams
             .filter(|of| of.side == Side::Client)
             .filter_map(|of| {

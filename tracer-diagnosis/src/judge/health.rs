@@ -144,7 +144,7 @@ impl<'a> Doubts<'a> {
                     && !is_expected(&of.pod, of.rare.translated_from.or(of.destination))
                     && (is_asked || is_datagram_of_subject(cluster, of))
             }));
-            let counted = node.evidence.counters.snapshot.datagrams.iter().flatten();
+            let counted = node.evidence.counters.snapshot.datagrams.iter();
             refused.extend(counted.filter(|of| {
                 !of.errors.is_empty()
                     && !is_expected(&of.pod, Some((of.address, of.port).into()))
@@ -215,8 +215,8 @@ pub struct Watched {
     pub lookups: bool,
     /// The same for the hook `tcp`.
     pub connections: bool,
-    /// Whether the subject made or got any call. Probes and calls inside a pod count only for a node and the cluster. Missing if an
-    /// older agent does not report it.
+    /// Whether the subject made or got any call. Probes and calls inside a pod count only for a node and the cluster. Missing if no
+    /// agent has counted the connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calls_seen: Option<bool>,
     /// True if it has only such calls.
@@ -228,8 +228,8 @@ impl Watched {
     pub(super) fn of(cluster: &Cluster, question: &Question, ledger: &Ledger) -> Self {
         let all_watch = |hook| blind_nodes(cluster, question, hook).next().is_none();
         let (scope, calls_seen) = (question.scope, has_calls(cluster, question, ledger));
-        let mut flows = (cluster.nodes.iter())
-            .flat_map(|node| node.evidence.counters.snapshot.flows.iter().flatten());
+        let mut flows =
+            (cluster.nodes.iter()).flat_map(|node| node.evidence.counters.snapshot.flows.iter());
         let is_row = |flow: &Flow| match flow.side {
             Side::Client => scope.has_pod(&flow.pod) && scope.service().is_none(),
             Side::Server => scope.has_port(&flow.pod, flow.port),
@@ -289,7 +289,7 @@ pub fn unknown_pods<'a>(cluster: &Cluster<'a>, node: Node<'a>) -> impl Iterator<
         (scope.is_specific()
             && scope.has_pod(pod)
             && counters.figures(Some(pod)).is_none()
-            && snapshot.flows.iter().flatten().all(|of| of.pod != pod)
+            && snapshot.flows.iter().all(|of| of.pod != pod)
             && is_unlisted(&host.addresses, state()?.created))
         .then_some(pod)
     })
@@ -324,7 +324,7 @@ fn has_calls(cluster: &Cluster, question: &Question, ledger: &Ledger) -> Option<
         .rows()
         .any(|((_, pod, _), row)| row.unserved() > 0 && !OwnerRef::of(pod).is_host());
     let has_datagrams = cluster.nodes.iter().any(|Node { evidence, .. }| {
-        let mut counted = evidence.counters.snapshot.datagrams.iter().flatten();
+        let mut counted = evidence.counters.snapshot.datagrams.iter();
         counted.any(|of| scope.has_datagrams(of))
             || is_caller
                 && evidence.events.iter().any(|of| {

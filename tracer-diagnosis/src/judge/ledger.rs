@@ -20,6 +20,7 @@ use tracer_model::{
     event::Signal,
     flow::Side,
     owner::{OwnerKind, OwnerRef},
+    snapshot::Part,
 };
 
 use self::row::{Column, EARLIER_POD};
@@ -145,7 +146,7 @@ fn ends<'a>(node: Node<'a>, symptom: &Symptom<'a>) -> Option<Ends<'a>> {
     // Without flows, the successes are not known by server.
     let called = symptom
         .called
-        .filter(|_| node.evidence.counters.snapshot.flows.is_some());
+        .filter(|_| !node.evidence.counters.snapshot.lacks(Part::Flows));
     let peer = match symptom.what {
         _ if symptom.is_slow() => return None,
         // The client counts the same requests.
@@ -226,14 +227,14 @@ impl<'a> Sorter<'a, '_> {
                 let asked = symptom
                     .missing_name
                     .map_or(symptom.called, |name| name.server);
-                let servers = snapshot.lookups_by_server.iter().flatten();
+                let servers = snapshot.lookups_by_server.iter();
                 let own = servers.filter(|of| of.pod == pod && !of.pod_replaced);
                 let server = own.max_by_key(|of| (Some(of.server) == asked, of.failed));
                 Peer::Dns(server.map(|of| of.server))
             }
             Peer::Client(client, _) => {
                 let of_events = symptom.events.last().and_then(|event| event.source);
-                let flows = snapshot.flows.iter().flatten().filter(|of| of.pod == pod);
+                let flows = snapshot.flows.iter().filter(|of| of.pod == pod);
                 let own = flows.filter(|of| of.side == Side::Server && of.address == client);
                 let of_flows = own.max_by_key(|of| (of.traffic.failed(), of.traffic.errors.len()));
                 let port = of_events.map(|at| at.port()).or(of_flows.map(|of| of.port));
@@ -280,7 +281,7 @@ impl<'a> Sorter<'a, '_> {
         let is_all = self.extent == Extent::All;
         let events: Vec<&Failure> = evidence.events_of_connections().collect();
         let called = called_addresses(events.iter().copied());
-        for flow in evidence.counters.snapshot.flows.iter().flatten() {
+        for flow in evidence.counters.snapshot.flows.iter() {
             let pod = &*flow.pod;
             let server = flow
                 .called()
@@ -325,7 +326,7 @@ impl<'a> Sorter<'a, '_> {
         let events = evidence.events.iter().copied();
         let called = called_addresses(events.filter(|event| event.is_failed_connect()));
         let all = evidence.counters.snapshot.connects_by_server.iter();
-        for connects in all.flatten().filter(|of| !of.pod_replaced) {
+        for connects in all.filter(|of| !of.pod_replaced) {
             let (pod, to) = (&*connects.pod, connects.called);
             let server = (!connects.is_sum()).then(|| *called.get(&(pod, to)).unwrap_or(&to));
             let ends = (name, pod, Peer::Server(server));
@@ -382,7 +383,6 @@ impl<'a> Sorter<'a, '_> {
         for lookups in snapshot
             .lookups_by_server
             .iter()
-            .flatten()
             .filter(|of| is_all && !of.pod_replaced)
         {
             let ends = (name, &*lookups.pod, Peer::Dns(Some(lookups.server)));
@@ -415,7 +415,7 @@ impl<'a> Sorter<'a, '_> {
                 // A verdict keeps the counts of its findings while it can.
                 let is_exact = !is_dns
                     && failed > 0
-                    && snapshot.connects_by_server.is_some()
+                    && !snapshot.lacks(Part::Connects)
                     && (is_all || counters.has_gaps(Hook::Tcp));
                 let in_rows = if is_exact {
                     self.use_exact_counts(pod, signal)
@@ -429,7 +429,7 @@ impl<'a> Sorter<'a, '_> {
                 };
                 let rest = if is_caller { failed } else { 0 }.saturating_sub(in_rows);
                 // The flows have the connects that succeed, by server.
-                let successes = if is_all && !is_dns && snapshot.flows.is_some() {
+                let successes = if is_all && !is_dns && !snapshot.lacks(Part::Flows) {
                     0
                 } else {
                     counters.attempts(pod, signal) - failed

@@ -70,7 +70,7 @@ fn has_own_evidence(cluster: &Cluster, client: std::net::IpAddr) -> bool {
         .node_at(client)
         .and_then(|name| cluster.node(name));
     let shows_calls = |Node { evidence, .. }: Node| {
-        let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+        let mut flows = evidence.counters.snapshot.flows.iter();
         !evidence.may_lack_connections()
             || !connections.scope.is_specific()
             || flows.any(|flow| {

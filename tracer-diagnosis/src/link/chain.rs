@@ -102,7 +102,7 @@ impl Onset {
         };
         let event = symptom.events.first();
         let waited = event.and_then(|of| of.waited).unwrap_or_default();
-        let watched = counters.age(counters.snapshot.watched_since());
+        let watched = counters.age(*counters.snapshot.watched_since);
         // Earlier failures have left the window, unless it begins with a longer pause than these have.
         let pause = (2.0 * symptom.events.median_pause().unwrap_or_default()).max(CAUSE_LAGS);
         let recorded = event.map_or(first, |of| counters.age(of.time));

@@ -203,7 +203,7 @@ fn works_never(evidence: &Evidence, symptom: &Symptom) -> bool {
         }
         _ if symptom.lookup_cause().is_some() => {
             let success = symptom.episode.and_then(|of| of.last_success?.known());
-            let servers = counters.snapshot.lookups_by_server.iter().flatten();
+            let servers = counters.snapshot.lookups_by_server.iter();
             let mut own = servers
                 .filter(|of| (Some(&*of.pod), Some(of.server)) == (symptom.pod, symptom.called));
             let mut samples = evidence.facts().names.queries.iter();

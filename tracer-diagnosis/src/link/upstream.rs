@@ -193,7 +193,7 @@ fn doubt(
         }
         Failing::OwnCalls => {
             // The requests from before the first failure do not count.
-            let watched = counters.age(counters.snapshot.watched_since()).min(window);
+            let watched = counters.age(*counters.snapshot.watched_since).min(window);
             let counted = counters
                 .age_of(server.pod)
                 .map_or(watched, |age| age.min(watched));

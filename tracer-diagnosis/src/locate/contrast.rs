@@ -190,7 +190,7 @@ fn works_since((node, symptom): &Call) -> bool {
     let Some(first) = symptom.events.first() else {
         return false;
     };
-    counters.snapshot.flows.iter().flatten().any(|flow| {
+    counters.snapshot.flows.iter().any(|flow| {
         (Some(&*flow.pod), flow.called()) == (symptom.pod, symptom.called)
             && flow.traffic.count(Ending::Answered) > 0
             && flow.traffic.idle_seconds < counters.age(first.time)

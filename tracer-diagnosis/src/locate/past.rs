@@ -16,8 +16,7 @@ pub struct Pasts<'a>(MultiIndex<IpAddr, &'a Flow>);
 
 impl<'a> Pasts<'a> {
     pub fn of(nodes: &[Node<'a>]) -> Self {
-        let flows =
-            (nodes.iter()).flat_map(|node| node.evidence.counters.snapshot.flows.iter().flatten());
+        let flows = (nodes.iter()).flat_map(|node| node.evidence.counters.snapshot.flows.iter());
         let failing = flows
             .filter(|flow| flow.side == Side::Server && flow.fails_more() && !flow.is_inside_pod());
         Self(failing.map(|flow| (flow.address, flow)).collect())

@@ -74,7 +74,7 @@ pub fn has_place(symptom: &Symptom) -> bool {
 
 /// The busiest connections on a path that loses packets.
 fn on_path(node: &str, evidence: &Evidence, path: &BadPath) -> Option<Call> {
-    let flows = evidence.counters.snapshot.flows.iter().flatten();
+    let flows = evidence.counters.snapshot.flows.iter();
     let flows =
         flows.filter(|of| path.loss.is_some() && of.address == path.to && of.called().is_some());
     let flow = flows.max_by_key(|of| (of.traffic.answers, &of.pod, of.port))?;

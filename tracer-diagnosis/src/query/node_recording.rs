@@ -30,7 +30,7 @@ pub fn verdict(recording: &Recording, pod: Option<&PodName>) -> anyhow::Result<V
             let verdict = judge(snapshot, &failures, Some(&bare));
             let name = words::name(&bare);
             let is_named = verdict.findings.iter().any(|f| f.pods.contains(&name));
-            let has_flows = snapshot.flows.iter().flatten().any(|of| of.pod == name);
+            let has_flows = snapshot.flows.iter().any(|of| of.pod == name);
             let is_new = snapshot
                 .new_pods
                 .iter()

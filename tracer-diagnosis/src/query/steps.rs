@@ -65,7 +65,7 @@ impl Steps {
     fn compare(&mut self, cluster: &Cluster, route: &Route) {
         self.leads.push(Lead::AnyNodes);
         let callers = cluster.nodes.iter().filter(|node| {
-            let mut flows = node.evidence.counters.snapshot.flows.iter().flatten();
+            let mut flows = node.evidence.counters.snapshot.flows.iter();
             flows.any(|flow| flow.called() == Some(route.called))
         });
         for node in callers.chain(&cluster.nodes).take(LOOKED_AT_NODES) {

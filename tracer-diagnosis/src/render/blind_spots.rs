@@ -49,7 +49,7 @@ pub fn all_clear(counters: &Counters, pod: Option<&str>) -> String {
     if made.is_empty() && (nxdomain > Some(&0) || counters.is_meshed(pod)) {
         made = vec!["lookup", "TCP connect"];
     }
-    let mut connects = snapshot.connects_by_server.iter().flatten();
+    let mut connects = snapshot.connects_by_server.iter();
     if made.is_empty() && connects.any(|of| of.waiting > 0 && pod.is_none_or(|pod| pod == of.pod)) {
         made = vec!["TCP connect"];
     }
@@ -97,8 +97,7 @@ fn of_data_path(evidence: &Evidence, scope: &Scope) -> Vec<String> {
     let names = pods.filter(|of| of.figures.proxied_connects > 0);
     let names = names.map(|of| format!("{}/{}", of.namespace, of.pod));
     let meshed: BTreeSet<String> = names.filter(|of| is_asked(of)).collect();
-    let reads = counters.snapshot.reads_headers == Some(true);
-    let unseen = if reads {
+    let unseen = if counters.snapshot.reads_headers {
         "are seen only in plain HTTP/1"
     } else {
         "fail nothing in the kernel"
@@ -154,7 +153,7 @@ fn watched(counters: &Counters) -> Option<f64> {
     let snapshot = counters.snapshot;
     let watched = snapshot
         .time
-        .duration_since(snapshot.watched_since())
+        .duration_since(*snapshot.watched_since)
         .ok()?
         .as_secs_f64();
     (watched < snapshot.window_seconds).then_some(watched)
@@ -217,12 +216,8 @@ pub fn of_agent(evidence: &Evidence, scope: &Scope, has_failures: bool) -> Vec<S
             source.name, source.reason
         ));
     }
-    let incomplete = snapshot.hooks.iter().filter(|hook| {
-        hook.last_lost
-            .map(|at| *at)
-            .is_none_or(|at| counters.may_count(at))
-    });
-    let lost = incomplete
+    let lost = (snapshot.hooks.iter())
+        .filter(|hook| hook.last_lost.is_some_and(|at| counters.may_count(*at)))
         .flat_map(|hook| [hook.lost, hook.suppressed])
         .fold(0, u64::saturating_add);
     if lost > 0 && has_failures {
@@ -245,11 +240,16 @@ pub fn always(counters: &Counters, pod: Option<&str>, is_fine: bool) -> Vec<Stri
             .to_owned()
     });
     let earlier = watched(counters).map(|seconds| {
-        let since = clock(snapshot.watched_since(), snapshot.time);
+        let since = clock(*snapshot.watched_since, snapshot.time);
         format!(
             "what was before {since}: tracer has watched for {} only",
             span(seconds)
         )
     });
-    without_route.into_iter().chain(earlier).collect()
+    let uncounted =
+        (snapshot.not_collected()).map(|parts| format!("{parts}: the agent did not count them"));
+    [without_route, earlier, uncounted]
+        .into_iter()
+        .flatten()
+        .collect()
 }

@@ -24,7 +24,15 @@ pub(super) fn lines(doubts: &Doubts, connections: &Connections) -> Vec<String> {
         let calls = counted(calls, "more call", "more calls");
         format!("{calls} between other callers and servers did not succeed")
     });
-    let rows = shown.iter().map(|entry| row(entry, connections));
+    let rows = shown.iter().enumerate().map(|(place, entry)| {
+        let line = row(entry, connections);
+        // Several such rows say it once, after the last.
+        if lacks_past(entry) && !shown.get(place + 1).is_some_and(lacks_past) {
+            format!("{line}; {}", past::UNKNOWN)
+        } else {
+            line
+        }
+    });
     let mut lines: Vec<String> = rows.chain(more).chain(datagrams(doubts)).collect();
     // The other lines may have the same packets.
     if lines.is_empty() && doubts.lost > 0 {
@@ -32,6 +40,15 @@ pub(super) fn lines(doubts: &Doubts, connections: &Connections) -> Vec<String> {
         lines.push(format!("{lost} did not succeed"));
     }
     lines
+}
+
+/// True if calls have failed whose past would be in the snapshot. It has none for calls that only wait, or for a pod's totals.
+fn lacks_past(Entry { row, sources, .. }: &Entry) -> bool {
+    let has_peer = !sources.flows.is_empty() || sources.symptoms().next().is_some();
+    row.failed > 0
+        && has_peer
+        && sources.past().is_none()
+        && sources.symptoms().all(|symptom| symptom.past.is_none())
 }
 
 fn row(entry: &Entry, connections: &Connections) -> String {

@@ -139,7 +139,7 @@ fn of_rule(evidence: &Evidence, rule: Rule, tally: &Tally) -> Map<String, Value>
                 ),
                 (
                     "truncated_answers",
-                    json!(dns.map(|dns| dns.recent_truncated.unwrap_or(dns.truncated))),
+                    json!(dns.map(|dns| dns.recent_truncated)),
                 ),
                 ("connects_failed", json!(connects)),
                 ("packets_dropped", json!(main.packets().total())),

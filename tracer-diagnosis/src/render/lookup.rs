@@ -343,25 +343,15 @@ fn afterwards(lookup: &lookups::Lookup, node: Node, cluster: &Cluster) -> Option
             .filter_map(|step| step.answers)
             .all(|of| !of.has_more_addresses && of.earlier_addresses.len() < MOST_ADDRESSES)
         && !node.evidence.data_path().socket_programs
+        && snapshot.not_collected().is_none()
         && snapshot.flows_omitted + snapshot.connects_omitted == 0
         && cluster.connections.scope.has_pod(pod)
         && cluster.connections.scope.is_specific();
-    let flows = snapshot
-        .flows
-        .as_ref()?
-        .iter()
+    let flows = (snapshot.flows.iter())
         .filter(|of| of.side == Side::Client)
         .map(|of| (&of.pod, of.address));
-    let connects = snapshot
-        .connects_by_server
-        .as_ref()?
-        .iter()
-        .map(|of| (&of.pod, of.called.ip()));
-    let datagrams = snapshot
-        .datagrams
-        .as_ref()?
-        .iter()
-        .map(|of| (&of.pod, of.address));
+    let connects = (snapshot.connects_by_server.iter()).map(|of| (&of.pod, of.called.ip()));
+    let datagrams = snapshot.datagrams.iter().map(|of| (&of.pod, of.address));
     let mut called = flows
         .chain(connects)
         .chain(datagrams)

@@ -380,7 +380,7 @@ fn when(counters: &Counters, fault: &Fault, last: Option<SystemTime>, is_over: b
         .any(|of| of.is_whole() || of.is_from_flows());
     let began_with = |at: SystemTime| seconds_between(at, first) < AGENT_NOTICES;
     // The history may be from an earlier agent.
-    let watched = match counters.snapshot.watched_since() {
+    let watched = match *counters.snapshot.watched_since {
         at if fault.onset.is_some_and(|onset| onset < at) => *counters.snapshot.since,
         watched => watched,
     };

@@ -20,7 +20,7 @@ pub(super) fn notes(cluster: &Cluster) -> Vec<String> {
             .iter()
             .map(|node| node.evidence.counters.snapshot)
     };
-    let connects = snapshots().flat_map(|all| all.connects_by_server.iter().flatten());
+    let connects = snapshots().flat_map(|all| all.connects_by_server.iter());
     let waiting: Vec<_> = connects
         .filter(|of| of.waiting > 0 && is_caller(&of.pod))
         .filter(|of| !(of.pod_replaced && scope.is_one_pod()))
@@ -41,7 +41,7 @@ pub(super) fn notes(cluster: &Cluster) -> Vec<String> {
                 .fold(0.0, f64::max)
         )
     });
-    let datagrams = snapshots().flat_map(|all| all.datagrams.iter().flatten());
+    let datagrams = snapshots().flat_map(|all| all.datagrams.iter());
     let datagrams: Vec<_> = datagrams.filter(|of| scope.has_datagrams(of)).collect();
     let events = cluster.nodes.iter().flat_map(|node| &node.evidence.events);
     let dropped = events

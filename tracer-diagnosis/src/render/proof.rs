@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use tracer_model::{
     directory::{DeclaredCaller, Directory, Exit},
     flow::{Side, Traffic},
+    snapshot::Part,
     text::printable,
 };
 
@@ -186,13 +187,11 @@ fn peer(peer: &Peer) -> proof::Peer {
 fn not_watched(cluster: &Cluster) -> Vec<String> {
     let connections = &cluster.connections;
     let answers = match unread::answers(cluster) {
-        None if unread::can_read(cluster) => {
-            "the content of answers, and statuses such as 401 and 404"
-        }
-        _ => "the content of answers, so an error status counts as an answer",
+        None => "the content of answers, and statuses such as 401 and 404",
+        Some(_) => "the content of answers, so an error status counts as an answer",
     };
     let mut lines = vec![answers.to_owned()];
-    if (cluster.nodes.iter()).any(|node| node.evidence.counters.snapshot.datagrams.is_none()) {
+    if (cluster.nodes.iter()).any(|node| node.evidence.counters.snapshot.lacks(Part::Datagrams)) {
         lines.push("UDP other than DNS".to_owned());
     }
     let mut pods = connections.subject();

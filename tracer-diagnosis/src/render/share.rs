@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-use tracer_model::{data_path::Plugin, event::Signal, flow::Flow};
+use tracer_model::{data_path::Plugin, event::Signal, flow::Flow, snapshot::Part};
 
 use crate::evidence::Evidence;
 use crate::symptoms::{
@@ -93,7 +93,7 @@ pub(super) fn connects<'a>(
 fn flows<'a>(evidence: &Evidence<'a>, pod: &str) -> Option<BTreeMap<SocketAddr, Vec<&'a Flow>>> {
     let counters = &evidence.counters;
     let (mut flows, mut connections) = (BTreeMap::<_, Vec<&Flow>>::new(), 0_u64);
-    let all = counters.snapshot.flows.as_ref()?.iter();
+    let all = counters.snapshot.flows.iter();
     for flow in all.filter(|flow| flow.pod == pod && !flow.pod_replaced) {
         match flow.called() {
             // A size limit has joined several.
@@ -107,7 +107,8 @@ fn flows<'a>(evidence: &Evidence<'a>, pod: &str) -> Option<BTreeMap<SocketAddr, 
     let worked = counters
         .attempts(pod, Signal::Connect)
         .saturating_sub(failed);
-    (worked == 0 || is_most(connections, worked)).then_some(flows)
+    let has_most = worked == 0 || is_most(connections, worked);
+    (has_most && !counters.snapshot.lacks(Part::Flows)).then_some(flows)
 }
 
 /// If a BPF program translates a Service at the socket, the flows have the backends' addresses.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde_json::{Map, Value};
 use tracer_model::text::{printable, wrap};
 
-use super::{complaint, summary};
+use super::{complaint, past, summary};
 use crate::causes::command::{Action, Command, Shell};
 use crate::causes::explanation::{Certainty, UNKNOWN};
 use crate::causes::path::{State, Step};
@@ -447,7 +447,11 @@ fn block(verdict: &Verdict, finding: &Finding, in_full: bool, limits: &Limits) -
     for (place, hit) in finding.hit.iter().take(limits.hits).enumerate() {
         line(if place == 0 { "hit" } else { "" }, hit);
     }
-    finding.before.iter().for_each(|text| line("before", text));
+    // The doubts have already said that the past is missing.
+    let is_new = |text: &&String| *text != past::UNKNOWN || verdict.doubts.is_empty();
+    if let Some(text) = finding.before.as_ref().filter(is_new) {
+        line("before", text);
+    }
     if let Some(callers) = crate::render::callers(finding) {
         line("caller", &callers);
     }

@@ -8,12 +8,9 @@ use tracer_model::flow::Side;
 use crate::evidence::cluster::Cluster;
 use crate::evidence::traffic::errors::protocols;
 
-/// `HTTP/2, TLS`. `None` if the status of each answer of the subject was read, or if no agent is able to read any.
+/// `HTTP/2, TLS`. `None` if the status of each answer of the subject was read.
 pub(super) fn answers(cluster: &Cluster) -> Option<String> {
     let (connections, mut unread) = (&cluster.connections, BTreeSet::new());
-    if !can_read(cluster) {
-        return None;
-    }
     let sides = Side::ALL
         .into_iter()
         .filter(|of| *of == Side::Server || connections.scope.service().is_none());
@@ -26,25 +23,16 @@ pub(super) fn answers(cluster: &Cluster) -> Option<String> {
             .clone()
             .flat_map(|side| connections.asked_of_pod(pod, side));
         for flow in flows.filter(|of| of.traffic.answers > 0 && !connections.is_probe(of)) {
-            match reads {
-                None => unread.extend(["older agent"]),
-                Some(false) => unread.extend(["reading headers is off"]),
-                Some(true) if flow.traffic.protocols.is_empty() => {
-                    unread.extend(name(Protocol::Unknown));
-                }
-                Some(true) => unread.extend(protocols(&flow.traffic).filter_map(name)),
+            if !reads {
+                unread.insert("reading headers is off");
+            } else if flow.traffic.protocols.is_empty() {
+                unread.extend(name(Protocol::Unknown));
+            } else {
+                unread.extend(protocols(&flow.traffic).filter_map(name));
             }
         }
     }
     (!unread.is_empty()).then(|| Vec::from_iter(unread).join(", "))
-}
-
-/// False if all agents are too old to read headers.
-pub(super) fn can_read(cluster: &Cluster) -> bool {
-    cluster
-        .nodes
-        .iter()
-        .any(|of| of.evidence.counters.snapshot.reads_headers.is_some())
 }
 
 const fn name(protocol: Protocol) -> Option<&'static str> {

@@ -25,7 +25,7 @@ pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
         return Vec::new();
     }
     let counts = evidence.counters.snapshot.connects_by_server.iter();
-    let overdue: HashMap<_, _> = (counts.flatten())
+    let overdue: HashMap<_, _> = counts
         .map(|of| ((&*of.pod, of.pod_replaced, of.called), of.overdue))
         .collect();
     let what = What::Counted(FailureKind::Connect(Outcome::Timeout));

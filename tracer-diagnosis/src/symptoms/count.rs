@@ -4,6 +4,7 @@ use tracer_common::ending::Ending;
 use tracer_model::{
     event::Signal,
     flow::{Flow, STEPS, Traffic},
+    snapshot::Part,
 };
 
 use super::symptom::{Symptom, What};
@@ -58,7 +59,7 @@ fn is_broken_answer(event: &Failure, counters: &Counters) -> bool {
 fn is_uncounted(event: &Failure, counters: &Counters) -> bool {
     let surely_covered = 0.0..counters.snapshot.window_seconds * (1.0 - 1.0 / f64::from(STEPS));
     let age = counters.age(event.time);
-    let watched = counters.age(counters.snapshot.watched_since());
+    let watched = counters.age(*counters.snapshot.watched_since);
     !surely_covered.contains(&age)
         || event.is_pod_replaced
         || age + event.waited.unwrap_or_default() > watched
@@ -124,7 +125,9 @@ impl Count {
     }
 
     fn of_flows(evidence: &Evidence, symptom: &Symptom) -> Option<Self> {
-        evidence.counters.snapshot.flows.as_ref()?;
+        if evidence.counters.snapshot.lacks(Part::Flows) {
+            return None;
+        }
         let called = symptom
             .called
             .filter(|_| symptom.lookup_cause().is_none())?;

@@ -102,8 +102,7 @@ pub(super) fn is_dns_over_tcp(evidence: &Evidence, symptom: &Symptom) -> bool {
         return false;
     };
     let dns = counters.figures(Some(pod)).map(|figures| &figures.dns);
-    dns.is_some_and(|dns| dns.recent_truncated.unwrap_or(dns.truncated) > 0)
-        && !evidence.fails_over_udp(pod, symptom.called)
+    dns.is_some_and(|dns| dns.recent_truncated > 0) && !evidence.fails_over_udp(pod, symptom.called)
 }
 
 /// The counter that includes this event, if it has one.

@@ -15,7 +15,7 @@ pub fn symptoms<'a>(evidence: &'a Evidence) -> impl Iterator<Item = Symptom<'a>>
             && traffic.idle_seconds < STEADY_FAILURES
             && (traffic.packets as f64) < BULK_PACKETS * snapshot.window_seconds
     };
-    let flows = snapshot.flows.iter().flatten().filter(is_lossy);
+    let flows = snapshot.flows.iter().filter(is_lossy);
     flows
         .filter(|of| {
             of.called().is_some() && !of.via_proxy && !of.pod_replaced && !of.is_inside_pod()

@@ -27,7 +27,7 @@ pub(super) fn of_clients<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
     let known: HashSet<_> = known
         .flat_map(|of| [of.called, of.server].map(|at| (of.pod, at)))
         .collect();
-    let flows = evidence.counters.snapshot.flows.iter().flatten();
+    let flows = evidence.counters.snapshot.flows.iter();
     let symptoms = flows.filter_map(move |flow| {
         let called = flow
             .called()
@@ -69,11 +69,7 @@ pub(super) fn of_clients<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<S
 /// `known`: the other symptoms. Those with events say more.
 pub(super) fn of_servers<'a>(evidence: &'a Evidence, known: &[Symptom]) -> Vec<Symptom<'a>> {
     let snapshot = evidence.counters.snapshot;
-    let flows = snapshot
-        .flows
-        .iter()
-        .flatten()
-        .filter(|of| of.side == Side::Server);
+    let flows = snapshot.flows.iter().filter(|of| of.side == Side::Server);
     let known = known
         .iter()
         .filter(|of| matches!(of.what, What::Established(_)));
@@ -181,7 +177,7 @@ pub(super) fn of_dns_servers<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
 fn first_failure(evidence: &Evidence, flow: &Flow, result: Outcome) -> Option<SystemTime> {
     let counters = &evidence.counters;
     let starts = &counters.figures(Some(&flow.pod))?.server_failures_since;
-    let flows = counters.snapshot.flows.iter().flatten();
+    let flows = counters.snapshot.flows.iter();
     let flows =
         flows.filter(|of| of.side == Side::Server && of.pod == flow.pod && !of.is_inside_pod());
     let endings: &[Ending] = match result {

@@ -70,7 +70,7 @@ fn answers(
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
     let answer = |number: usize| {
         let mut snapshot = Scene::new().at(NOW).snapshot;
-        (snapshot.node, snapshot.flows) = (format!("node{number}"), Some(Vec::new()));
+        (snapshot.node, snapshot.flows) = (format!("node{number}"), Vec::new().into());
         Answer::of(Observation {
             snapshot,
             ..Observation::default()
@@ -132,7 +132,7 @@ fn answers(
     }
     for ((to, from), count) in answered {
         let flows = &mut nodes[node_of_backend(to)].observation.snapshot.flows;
-        flows.get_or_insert_default().push(parse(json!({
+        flows.push(parse(json!({
             "pod": backend(to).0, "side": "server", "address": format!("10.244.{}.{}", from % 3, 10 + from), "port": 80,
             "outcomes": {"answered": count}, "answers": count,
         })));
@@ -228,7 +228,7 @@ fn replicas_that_call_only_another_server_do_not_count_as_working() {
             let mut answers = answers(seed, old, share, |call| call.client == 0);
             for number in 1..CLIENTS {
                 let flows = &mut answers.observations[number % 3].observation.snapshot.flows;
-                flows.get_or_insert_default().push(parse(json!({
+                flows.push(parse(json!({
                     "pod": format!("shop/{}", client(number)), "side": "client", "address": server, "port": 80,
                     "outcomes": {"answered": 120}, "answers": 120,
                 })));
@@ -248,7 +248,7 @@ fn pods_without_a_controller_are_compared_only_if_they_call_the_same_server() {
             json!({"pod": "shop/web-0", "workload": workload, "created": time(0)}),
         ));
         let flows = &mut answers.observations[1].observation.snapshot.flows;
-        flows.get_or_insert_default().extend(has_flow.then(|| {
+        flows.extend(has_flow.then(|| {
             parse(json!({
                 "pod": "shop/web-1", "side": "client", "address": SERVICE, "port": 80,
                 "outcomes": {"answered": 120}, "answers": 120,
@@ -475,7 +475,7 @@ fn answers_beside(seed: u8, to: &str, others: &[(&str, &str, u16)], are_new: boo
             "answers": answers, "idle_seconds": if are_new { 0.5 } else { 55.0 },
         }))
     };
-    snapshot.flows = Some(others.iter().map(flow).collect());
+    snapshot.flows = others.iter().map(flow).collect::<Vec<_>>().into();
     let service = |address| json!({"service": "shop/api", "address": address, "backends": []});
     Answers {
         scope: ["pod=shop/cart".parse::<Subject>().unwrap()]

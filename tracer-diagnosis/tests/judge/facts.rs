@@ -28,7 +28,7 @@ fn calls(result: &'static str, [failed, answered]: [u64; 2], fields: [&Value; 2]
 /// One in five connects times out.
 fn some_fail(past: Option<Box<Past>>) -> Scene {
     calls("timeout", [10, 40], [NONE; 2])
-        .with(|snapshot| snapshot.flows.as_mut().unwrap()[0].past = past)
+        .with(|snapshot| snapshot.flows[0].past = past)
 }
 
 fn period(second: u64, failed: u64, answered: u64) -> Period {
@@ -104,6 +104,26 @@ fn a_steady_or_missing_past_gives_a_warning() {
         "100 of 500 have failed since 00:00",
     );
     check_before(&some_fail(None), None, "no past");
+}
+
+#[test]
+fn the_text_says_once_that_the_past_is_missing() {
+    let steady = Past {
+        all: period(0, 100, 400),
+        ..Past::default()
+    };
+    let two_rows = some_fail(None).calls(("cart", "10.0.0.8:80", "timeout"), [NOW - 3]);
+    for (scene, times) in [
+        (some_fail(None), 1),
+        (two_rows, 1),
+        (some_fail(Some(steady)), 0),
+    ] {
+        for verdict in [scene.pod("cart"), scene.node()] {
+            let text = tracer_diagnosis::render::text::text(&verdict);
+            let line = Vec::from_iter(text.split_whitespace()).join(" ");
+            assert_eq!(line.matches("no past").count(), times, "{text}");
+        }
+    }
 }
 
 #[test]

@@ -152,7 +152,7 @@ fn a_policy_that_forgets_dns_over_tcp_is_named() {
     let scene = |truncated| {
         let scene = Scene::new().blocked("cart", "10.96.0.10:53", 54..60, &policy("shop/udp-only"));
         scene.figures("cart", |of| {
-            (of.dns.truncated, of.dns.recent_truncated) = (9, Some(truncated));
+            (of.dns.truncated, of.dns.recent_truncated) = (9, truncated);
         })
     };
     let node = scene(6).node();

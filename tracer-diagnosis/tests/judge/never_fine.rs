@@ -350,6 +350,7 @@ fn many_failures_are_never_fine() {
         let mut snapshot = case.snapshot(healthy.clone());
         for hook in &mut snapshot.hooks {
             hook.lost = u64::from(kept != Some(1));
+            hook.last_lost = (hook.lost > 0).then_some(snapshot.time);
         }
         let failures = case.failures().enumerate().filter(|(number, second)| {
             second + WINDOW > NOW && kept.is_some_and(|step| number % step == 0)

@@ -110,10 +110,10 @@ fn a_server_that_hangs_is_fine_in_no_question() {
 fn error_answers_alone_reach_a_question_about_the_cluster() {
     let mut answers = outage("logins-refused");
     for Answer { observation, .. } in &mut answers.observations {
-        let mut flows = observation.snapshot.flows.take().unwrap();
+        let mut flows = observation.snapshot.flows.clone();
         flows.retain(|of| of.pod.starts_with("trial/") && of.traffic.failed() == 0);
         let (mut snapshot, _) = recordings::load("fine");
-        (snapshot.node, snapshot.flows) = (observation.snapshot.node.clone(), Some(flows));
+        (snapshot.node, snapshot.flows) = (observation.snapshot.node.clone(), flows);
         *observation = Observation::whole(Recording {
             snapshot,
             events: Vec::new(),
@@ -189,7 +189,9 @@ fn errors_that_a_scanner_provokes_are_a_warning() {
 #[test]
 fn one_answer_does_not_clear_many_short_timeouts() {
     let (mut snapshot, _) = recordings::load("fine");
-    snapshot.hooks.iter_mut().for_each(|hook| hook.lost = 200);
+    for hook in &mut snapshot.hooks {
+        (hook.lost, hook.last_lost) = (200, Some(snapshot.time));
+    }
     let flow = serde_json::json!([{
         "pod": "shop/cart", "side": "client", "address": "10.0.0.9", "port": 80, "answers": 1, "bytes_sent": 24_000,
         "outcomes": {"answered": 1, "given_up": 200}, "gave_up_seconds": 0.5,
@@ -224,9 +226,10 @@ fn a_node_is_fine_only_if_it_had_a_call() {
     let (mut snapshot, _) = recordings::load("pool-watches-idle");
     snapshot.total = Figures::default();
     snapshot.pods.clear();
-    (snapshot.connects_by_server, snapshot.datagrams) = (None, None);
-    snapshot.lookups_by_server = None;
-    let flows = snapshot.flows.as_mut().unwrap();
+    snapshot.connects_by_server.clear();
+    snapshot.datagrams.clear();
+    snapshot.lookups_by_server.clear();
+    let flows = &mut snapshot.flows;
     flows.truncate(1);
     flows[0].traffic = serde_json::from_value(serde_json::json!({"answers": 9})).unwrap();
     let node = format!("node={}", snapshot.node);
@@ -244,7 +247,7 @@ fn a_node_is_fine_only_if_it_had_a_call() {
         for subject in ["all", &node] {
             assert_eq!(ask(&answers, &[subject]).health, expected, "{subject}");
         }
-        snapshot.flows = Some(Vec::new());
+        snapshot.flows.clear();
     }
 }
 

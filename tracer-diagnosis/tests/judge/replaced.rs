@@ -45,6 +45,7 @@ fn the_earlier_pod_gets_the_rest_of_the_nodes_count_only_if_events_were_lost() {
             }
             for hook in &mut snapshot.hooks {
                 hook.suppressed = suppressed;
+                hook.last_lost = (suppressed > 0).then_some(snapshot.time);
             }
         });
         let sentences = verdict.sentences.join(" ");

@@ -45,7 +45,7 @@ fn every_list_is_sorted_fits_100_columns_and_accounts_for_its_events() {
         // Events from before the window are not listed, but a drop of that time may belong to a call that is.
         let (mut events, mut drops) = (0, [0, 0]);
         for of in answers.observations.iter().map(|of| &of.observation) {
-            let (now, watched) = (*of.snapshot.time, of.snapshot.watched_since());
+            let (now, watched) = (*of.snapshot.time, *of.snapshot.watched_since);
             for event in of.events.iter().filter(|of| Call::of(of, "").is_some()) {
                 let at = *event.time.time();
                 let age = now.duration_since(at).unwrap_or_default().as_secs_f64();

@@ -103,7 +103,7 @@ fn addresses_from_before_an_error_do_not_excuse_it() {
     let mut answers = case("search-goes-on-after-servfail").clone();
     assert_eq!(answers.verdict().unwrap().health, Health::Fine);
     let snapshots = (answers.observations.iter_mut()).map(|of| &mut of.observation.snapshot);
-    let pods = snapshots.flat_map(|of| of.looked_up.iter_mut().flatten());
+    let pods = snapshots.flat_map(|of| of.looked_up.iter_mut());
     for found in pods
         .flat_map(|pod| &mut pod.answers)
         .filter(|of| of.answer.is_none())

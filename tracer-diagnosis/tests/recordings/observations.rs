@@ -71,8 +71,8 @@ fn an_observation_gives_the_same_verdict() {
         }
         let small = verdict(&arrived);
         let is_complete = |of: &Answer| {
-            let mut flows = of.observation.snapshot.flows.iter().flatten();
-            let mut names = of.observation.snapshot.looked_up.iter().flatten();
+            let mut flows = of.observation.snapshot.flows.iter();
+            let mut names = of.observation.snapshot.looked_up.iter();
             of.observation.events_omitted + of.observation.facts_omitted == 0
                 && of.observation.snapshot.node_facts.traces.is_empty()
                 && !flows.any(|of| of.address.is_unspecified())

@@ -23,20 +23,8 @@ fn calls(whole: &Answers) -> Vec<String> {
     let mut all = Vec::new();
     for snapshot in whole.observations.iter().map(|of| &of.observation.snapshot) {
         let facts = &snapshot.node_facts;
-        all.extend(
-            snapshot
-                .flows
-                .iter()
-                .flatten()
-                .map(|of| json!(of).to_string()),
-        );
-        all.extend(
-            snapshot
-                .datagrams
-                .iter()
-                .flatten()
-                .map(|of| json!(of).to_string()),
-        );
+        all.extend(snapshot.flows.iter().map(|of| json!(of).to_string()));
+        all.extend(snapshot.datagrams.iter().map(|of| json!(of).to_string()));
         let samples = facts.names.queries.iter();
         all.extend(samples.map(|of| json!(of).to_string()));
         let ways = facts.traces.iter().flat_map(|of| &of.ways);
@@ -154,12 +142,7 @@ fn no_name_address_or_lookup_of_another_tenant_is_left() {
     let is_other = |pod: &str| pod.starts_with('s') && !pod.starts_with("s708/");
     let (mut namespaces, mut texts) = (BTreeSet::new(), BTreeSet::new());
     for snapshot in whole.observations.iter().map(|of| &of.observation.snapshot) {
-        for lookups in snapshot
-            .looked_up
-            .iter()
-            .flatten()
-            .filter(|of| is_other(&of.pod))
-        {
+        for lookups in snapshot.looked_up.iter().filter(|of| is_other(&of.pod)) {
             namespaces.insert(lookups.pod.split_once('/').unwrap().0);
             texts.extend(lookups.answers.iter().map(|of| format!("\"{}\"", of.qname)));
         }
@@ -167,7 +150,7 @@ fn no_name_address_or_lookup_of_another_tenant_is_left() {
         let former = former
             .filter(|of| is_other(&of.last_owner))
             .map(|of| of.address);
-        let flows = snapshot.flows.iter().flatten();
+        let flows = snapshot.flows.iter();
         let peers = flows.filter(|of| of.last_owner.as_deref().is_some_and(is_other));
         for address in former.chain(peers.map(|of| of.address)) {
             texts.extend([format!("\"{address}\""), format!("\"{address}:")]);

@@ -40,9 +40,10 @@ pub(super) fn remove_repeats(events: &mut Vec<Event>) {
 /// Keeps at most so many, the subject's first. The least important ones become sums without an address. Returns how many are in
 /// no sum either.
 fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) -> u64 {
-    let Some(all) = (snapshot.connects_by_server.as_mut()).filter(|all| all.len() > most) else {
+    let all = &mut snapshot.connects_by_server;
+    if all.len() <= most {
         return 0;
-    };
+    }
     let is_other = |of: &Connects| !scope.has_pod(&of.pod);
     all.sort_by_cached_key(|of| (of.is_sum(), is_other(of), Reverse(of.importance())));
     Connects::sum_up_after(all, most * 3 / 4);

@@ -40,7 +40,7 @@ pub(super) fn remove_unread(observation: &mut Observation, scope: &Scope) {
         lives.retain(|of| is_starting(of) || scope.only_pod() == Some(&of.pod));
     }
     // The events of these failures may be lost.
-    let flows = snapshot.flows.iter().flatten();
+    let flows = snapshot.flows.iter();
     let failing = flows.filter(|flow| flow.called().is_some() && flow.traffic.failed() > 0);
     named.extend(failing.map(|flow| flow.pod.clone()));
     super::flows::keep(snapshot, scope, &named);

@@ -31,9 +31,8 @@ pub fn compared_flows<'a>(
         || snapshot
             .flows
             .iter()
-            .flatten()
             .any(|of| of.traffic.failed() > 0 || !of.traffic.errors.is_empty());
-    let traffic = || snapshot.flows.iter().flatten().map(|flow| &flow.traffic);
+    let traffic = || snapshot.flows.iter().map(|flow| &flow.traffic);
     let timeouts = traffic()
         .filter_map(|traffic| traffic.timeouts)
         .fold(0, u64::saturating_add);
@@ -59,23 +58,18 @@ pub(super) fn keep(snapshot: &mut Snapshot, scope: &Scope, named: &HashSet<Strin
         return;
     }
     let is_compared = compared_flows(snapshot, scope);
-    if let Some(flows) = &mut snapshot.flows {
-        // Events may be lost, and a client outside the cluster has no flow.
-        let has_failures = |of: &Flow| {
-            of.traffic.counts().failed > 0 || of.past.as_ref().is_some_and(|past| past.hangs)
-        };
-        flows.retain(|of| named.contains(&of.pod) || is_compared(of) || has_failures(of));
-        flows.shrink_to_fit();
-    }
+    // Events may be lost, and a client outside the cluster has no flow.
+    let has_failures = |of: &Flow| {
+        of.traffic.counts().failed > 0 || of.past.as_ref().is_some_and(|past| past.hangs)
+    };
+    let flows = &mut snapshot.flows;
+    flows.retain(|of| named.contains(&of.pod) || is_compared(of) || has_failures(of));
+    flows.shrink_to_fit();
 }
 
 /// Keeps at most so many destinations: first those that the subject calls, then those that end on the node, then those of UDP, then the busiest.
 pub(super) fn shorten_destinations(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
-    let own = snapshot
-        .flows
-        .iter()
-        .flatten()
-        .filter(|of| scope.has_pod(&of.pod));
+    let own = snapshot.flows.iter().filter(|of| scope.has_pod(&of.pod));
     let called: HashSet<_> = own.filter_map(Flow::called).collect();
     let all = &mut snapshot.node_facts.destinations;
     all.sort_by_key(|of| {
@@ -87,9 +81,10 @@ pub(super) fn shorten_destinations(snapshot: &mut Snapshot, scope: &Scope, most:
 
 /// Keeps at most so many. The least important ones become sums without an address, so that their pods' totals stay right.
 pub(super) fn shorten(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
-    let Some(flows) = snapshot.flows.as_mut().filter(|all| all.len() > most) else {
+    let flows = &mut snapshot.flows;
+    if flows.len() <= most {
         return;
-    };
+    }
     let rank = |of: &Flow| {
         Reverse((
             is_of_subject(of, scope),

@@ -6,7 +6,7 @@ use std::io::{Read as _, Write as _};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use flate2::{Compression, read::ZlibDecoder, write::ZlibEncoder};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{BYTES_PER_EVENT, LEAST_LIMIT, LIMIT, Observation};
@@ -76,9 +76,10 @@ impl Observation {
             return Err(NoAnswer::TooLarge);
         }
         let mut lines = str::from_utf8(&evidence).map_err(malformed)?.lines();
-        let snapshot: Snapshot = parse(lines.next().unwrap_or_default())?;
+        let snapshot = parse(lines.next().unwrap_or_default(), Snapshot::from_stored)?;
         (snapshot.time.known()).ok_or(NoAnswer::Malformed)?;
-        let mut events: Vec<Event> = lines.map(parse).collect::<Result<_, _>>()?;
+        let events = lines.map(|line| parse(line, Event::deserialize));
+        let mut events: Vec<Event> = events.collect::<Result<_, _>>()?;
         events.shrink_to_fit();
         Ok(Self {
             snapshot,
@@ -170,10 +171,10 @@ fn malformed<E>(_: E) -> NoAnswer {
 }
 
 /// JSON has no numbers that are not finite, and its reader limits the depth.
-fn parse<T: DeserializeOwned>(line: &str) -> Result<T, NoAnswer> {
+fn parse<T>(line: &str, read: fn(Value) -> serde_json::Result<T>) -> Result<T, NoAnswer> {
     let mut value = serde_json::from_str(line).map_err(malformed)?;
     limit_numbers(&mut value);
-    T::deserialize(value).map_err(malformed)
+    read(value).map_err(malformed)
 }
 
 fn limit_numbers(value: &mut Value) {

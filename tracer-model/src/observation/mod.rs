@@ -30,7 +30,7 @@ use crate::{
     peer_rows,
     question::Scope,
     recording::Recording,
-    snapshot::Snapshot,
+    snapshot::{Collected, Part, Snapshot},
 };
 
 /// Most bytes of an observation's line, and the default.
@@ -102,7 +102,10 @@ impl Observation {
         observation.shorten_connects(scope, limit / BYTES_PER_CHANGE);
         keep_peer_rows(&mut observation.snapshot, scope, limit / BYTES_PER_PEER_ROW);
         observation.keep_names(scope);
-        observation.shorten_names(limit / BYTES_PER_CHANGE);
+        looked_up::shorten(
+            &mut observation.snapshot.looked_up,
+            limit / BYTES_PER_CHANGE,
+        );
         (observation.snapshot.node_facts.changes).truncate(limit / BYTES_PER_CHANGE);
         flows::shorten_destinations(&mut observation.snapshot, scope, limit / BYTES_PER_CHANGE);
         let samples = &mut observation.snapshot.node_facts.names.queries;
@@ -116,7 +119,7 @@ impl Observation {
         );
         let mut draft = Draft::of(&observation);
         // Failures matter more than what works.
-        if !draft.fits(limit) && observation.snapshot.flows.is_some() {
+        if !draft.fits(limit) && !observation.snapshot.lacks(Part::Flows) {
             observation.remove_protocol_errors();
             flows::shorten_destinations(
                 &mut observation.snapshot,
@@ -126,7 +129,10 @@ impl Observation {
             flows::shorten(&mut observation.snapshot, scope, limit / BYTES_PER_FLOW / 4);
             observation.shorten_connects(scope, limit / BYTES_PER_CHANGE / 4);
             peer_rows::shorten(&mut observation.snapshot, limit / BYTES_PER_PEER_ROW / 16);
-            observation.shorten_names(limit / BYTES_PER_CHANGE / 8);
+            looked_up::shorten(
+                &mut observation.snapshot.looked_up,
+                limit / BYTES_PER_CHANGE / 8,
+            );
             draft = Draft::of(&observation);
         }
         if !draft.fits(limit) {
@@ -138,9 +144,7 @@ impl Observation {
     /// Keeps what the subject has looked up. A question about many pods gets only the names of those that have events.
     fn keep_names(&mut self, scope: &Scope) {
         let is_node_asked = scope.node() == Some(&self.snapshot.node);
-        let Some(all) = &mut self.snapshot.looked_up else {
-            return;
-        };
+        let all = &mut self.snapshot.looked_up;
         let owners: HashSet<&Owner> = self.events.iter().map(|of| &*of.pod).collect();
         let failing: HashSet<String> = owners.into_iter().map(ToString::to_string).collect();
         all.retain(|of| {
@@ -149,12 +153,6 @@ impl Observation {
                 || !scope.is_specific() && failing.contains(&of.pod)
         });
         all.sort_by_key(|of| !failing.contains(&of.pod));
-    }
-
-    fn shorten_names(&mut self, most: usize) {
-        if let Some(all) = &mut self.snapshot.looked_up {
-            looked_up::shorten(all, most);
-        }
     }
 
     /// The flows keep their counts.
@@ -196,7 +194,7 @@ impl Observation {
             let snapshot = &mut self.snapshot;
             flows::shorten(snapshot, scope, most);
             peer_rows::shorten(snapshot, most);
-            snapshot.looked_up = None;
+            snapshot.looked_up = Collected::default();
             self.facts_omitted += traces::shorten(&mut snapshot.node_facts.traces, scope, most);
             self.facts_omitted += shorten::shorten(snapshot, scope, most);
             if most < of_facts {
@@ -219,9 +217,8 @@ impl Observation {
     /// Changes whenever a list of the snapshot is shortened. The three lists are those that [`Self::facts_omitted`] may miss.
     fn lengths(&self) -> (u64, [usize; 3]) {
         let of = &self.snapshot;
-        let connects = of.connects_by_server.as_ref().map_or(0, Vec::len);
-        let rows = connects + peer_rows::len(of) + usize::from(of.looked_up.is_some());
-        let flows = of.flows.as_ref().map_or(0, Vec::len) + rows;
+        let rows = of.connects_by_server.len() + peer_rows::len(of);
+        let flows = of.flows.len() + rows + usize::from(!of.looked_up.is_missing());
         let lists = [flows, of.peers.len(), of.node_facts.traces.len()];
         (self.facts_omitted, lists)
     }
@@ -253,12 +250,12 @@ impl Observation {
 fn keep_peer_rows(snapshot: &mut Snapshot, scope: &Scope, most: usize) {
     let is_node_asked = scope.node() == Some(&snapshot.node);
     let has_merged = |of: &Snapshot| {
-        of.datagrams.iter().flatten().any(|row| row.merged)
-            || of.lookups_by_server.iter().flatten().any(|row| row.merged)
+        of.datagrams.iter().any(|row| row.merged)
+            || of.lookups_by_server.iter().any(|row| row.merged)
     };
-    let datagrams = snapshot.datagrams.iter().flatten();
+    let datagrams = snapshot.datagrams.iter();
     let refused = datagrams.filter(|of| scope.has_node(&snapshot.node) && !of.errors.is_empty());
-    let lookups = snapshot.lookups_by_server.iter().flatten();
+    let lookups = snapshot.lookups_by_server.iter();
     let failed = lookups.filter(|of| of.failed > 0).map(|of| &of.pod);
     let failing: HashSet<String> = refused.map(|of| &of.pod).chain(failed).cloned().collect();
     peer_rows::retain(snapshot, |pod| {

@@ -168,10 +168,8 @@ fn of_busy_node(subject: &str, limit: usize) -> Observation {
 #[test]
 fn a_healthy_node_sends_no_flows_unless_the_question_may_need_them() {
     for subject in ["all", "node=n1", "namespace=other", "service=other/db"] {
-        assert_eq!(
-            of_busy_node(subject, LIMIT).snapshot.flows,
-            Some(Vec::new())
-        );
+        let snapshot = of_busy_node(subject, LIMIT).snapshot;
+        assert!(snapshot.flows.is_empty() && !snapshot.lacks(Part::Flows));
     }
 }
 
@@ -179,7 +177,7 @@ fn a_healthy_node_sends_no_flows_unless_the_question_may_need_them() {
 fn flows_of_the_subject_stay_and_the_others_keep_their_sum() {
     for limit in [LEAST_LIMIT, LIMIT] {
         let observation = of_busy_node("pod=shop/cart", limit);
-        let flows = observation.snapshot.flows.unwrap();
+        let flows = observation.snapshot.flows;
         assert_eq!(
             (&*flows[0].pod, flows[0].address),
             ("shop/cart", [10, 0, 0, 1].into())
@@ -192,14 +190,11 @@ fn flows_of_the_subject_stay_and_the_others_keep_their_sum() {
 #[test]
 fn flows_inside_a_pod_that_do_not_fit_are_counted_as_omitted() {
     let mut snapshot = of_busy_node("pod=shop/cart", LIMIT).snapshot;
-    let mut flow = snapshot.flows.unwrap().swap_remove(0);
+    let mut flow = snapshot.flows.swap_remove(0);
     flow.address = [127, 0, 0, 1].into();
-    snapshot.flows = Some(vec![flow; 10]);
+    snapshot.flows = vec![flow; 10].into();
     flows::shorten(&mut snapshot, &Scope::default(), 8);
-    assert_eq!(
-        (snapshot.flows.unwrap().len(), snapshot.flows_omitted),
-        (6, 4)
-    );
+    assert_eq!((snapshot.flows.len(), snapshot.flows_omitted), (6, 4));
 }
 
 /// The observation of a node on which 250 pods have one UDP peer and one DNS server each, and `shop/stats` has 1,000 clients.
@@ -248,7 +243,7 @@ fn datagrams_that_do_not_fit_are_merged_and_counted() {
         ("node=n1", 64 << 10, 250),
     ] {
         let snapshot = of_node_with_datagrams(subject, limit);
-        let rows = snapshot.datagrams.unwrap();
+        let rows = &snapshot.datagrams;
         let (merged, named): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.merged);
         let received: u64 = rows.iter().map(|row| row.received).sum();
         assert_eq!(received, 500_500 + others);

@@ -13,7 +13,7 @@ use super::{
     checksum::Checksum,
     encoding::{self, MAX_BYTES, excerpt},
 };
-use crate::{event::Line, text::plain_json};
+use crate::{event::Line, snapshot::Snapshot, text::plain_json};
 
 /// The format of one node's recording.
 const FORMAT: u64 = 1;
@@ -133,7 +133,8 @@ impl Recording {
         let cut = |place: &str| anyhow!("it is cut off: it ends {place}; copy or record it again");
 
         let (number, line) = lines.next().ok_or_else(|| cut("before the snapshot"))?;
-        let snapshot = serde_json::from_str(line).map_err(|error| {
+        let snapshot = serde_json::from_str(line).and_then(Snapshot::from_stored);
+        let snapshot = snapshot.map_err(|error| {
             if error.is_eof() && lines.peek().is_none() {
                 return cut("inside the snapshot");
             }

@@ -227,7 +227,6 @@ mod tests {
                 reason: "no such file".into(),
                 ..Source::default()
             }],
-            flows: None,
             unattributed_pending: [("dns".to_owned(), 3), ("neigh".to_owned(), 0)].into(),
             ..Snapshot::default()
         };

@@ -34,7 +34,7 @@ struct Timed {
 fn window_start(snapshot: &Snapshot) -> Option<SystemTime> {
     let window = Duration::try_from_secs_f64(snapshot.window_seconds).ok()?;
     let start = snapshot.time.checked_sub(window)?;
-    Some(snapshot.watched_since().max(start))
+    Some(start.max(*snapshot.watched_since))
 }
 
 /// The period, and what is missing in it.

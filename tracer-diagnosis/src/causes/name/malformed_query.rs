@@ -30,7 +30,7 @@ fn describe(case: &Case) -> Description {
         ),
         _ => say!(case, "[does|did] not answer them"),
     };
-    let mut clients = case.evidence.counters.snapshot.looked_up.iter().flatten();
+    let mut clients = case.evidence.counters.snapshot.looked_up.iter();
     let reason = if clients
         .any(|of| of.pod == pod && of.search.last().is_some_and(|last| last == "."))
     {

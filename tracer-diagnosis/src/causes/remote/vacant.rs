@@ -33,8 +33,7 @@ pub(super) fn explain<'a>(cluster: &Cluster<'a>, flow: &Flow<'a>) -> Option<Expl
             was_ending && began_with_end
                 || matches!(calls.reaction, Reaction::Silence | Reaction::Other)
         }
-        // The client's node has learned the name while the pod ended, and had no request left to see that it is gone, or
-        // is an older agent.
+        // The client's node has learned the name while the pod ended, and had no request left to see that it is gone.
         None => {
             former.is_some()
                 && former == calls.server_pod

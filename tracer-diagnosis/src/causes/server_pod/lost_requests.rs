@@ -20,7 +20,7 @@ pub enum Stage {
 pub struct LostRequests {
     /// All connections between the two ends.
     pub traffic: Traffic,
-    /// `None` if an older agent has seen them.
+    /// `None` if neither the events nor the flows show it.
     pub stage: Option<Stage>,
     /// The seconds from the request to the close, unless it came at once.
     pub waited: Option<f64>,
@@ -42,7 +42,7 @@ impl LostRequests {
             }
             called => called == symptom.called,
         };
-        let flows = evidence.counters.snapshot.flows.iter().flatten();
+        let flows = evidence.counters.snapshot.flows.iter();
         let own = flows
             .filter(is_between_ends)
             .filter(|flow| Some(&*flow.pod) == symptom.pod);
@@ -155,7 +155,7 @@ pub fn local_closer(evidence: &Evidence, symptom: &Symptom) -> Option<String> {
     } else {
         symptom.server_pod
     }?;
-    let flows = evidence.counters.snapshot.flows.iter().flatten();
+    let flows = evidence.counters.snapshot.flows.iter();
     let is_asked = |flow: &Flow| {
         symptom.server.is_some_and(|at| {
             if symptom.is_server_end {

@@ -22,7 +22,7 @@ fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Option<Explanat
         call.dialogue.answers == Some(0) && call.dialogue.protocol == Some(Protocol::Http)
     };
     let is_prompt = median_wait(symptom.events.iter().copied()) < Some(SHORTEST_TIMEOUT);
-    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+    let mut flows = evidence.counters.snapshot.flows.iter();
     let has_answered =
         flows.any(|flow| flow.called() == symptom.called && flow.traffic.answers > 0);
     // A server that crashes on each request refuses the calls until it runs again.

@@ -23,7 +23,7 @@ use tracer_model::{
     flow::{Flow, Side, Traffic},
     observation::compared_flows,
     question::Scope,
-    snapshot::Snapshot,
+    snapshot::{Part, Snapshot},
 };
 
 use crate::thresholds::{NEARLY_ALL, ratio};
@@ -84,8 +84,9 @@ impl<'a> Connections<'a> {
             watched: HashSet::new(),
         };
         for &(node, _, snapshot) in nodes {
-            all.watched.extend(snapshot.flows.is_some().then_some(node));
-            let flows = snapshot.flows.iter().flatten();
+            all.watched
+                .extend((!snapshot.lacks(Part::Flows)).then_some(node));
+            let flows = snapshot.flows.iter();
             let is_compared = compared_flows(snapshot, scope);
             for flow in flows.filter(|of| is_compared(of) && !of.pod_replaced) {
                 all.add(node, flow);

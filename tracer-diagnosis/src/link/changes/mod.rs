@@ -58,7 +58,7 @@ pub fn before<'a>(
     // A fault that began with the agent may be older than any change before that.
     let starts = paths
         .iter()
-        .map(|of| of.node.evidence.counters.snapshot.watched_since());
+        .map(|of| *of.node.evidence.counters.snapshot.watched_since);
     let blind_until = starts
         .filter(|at| seconds_between(*at, since).abs() < AGENT_NOTICES)
         .max();

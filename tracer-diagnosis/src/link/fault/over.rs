@@ -115,7 +115,7 @@ fn was_given_up(evidence: &Evidence, symptom: &Symptom) -> bool {
             && is_every_try(evidence, symptom)
             && !has_got_endpoint(evidence, symptom);
     };
-    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+    let mut flows = evidence.counters.snapshot.flows.iter();
     let has_worked = flows.any(|flow| {
         let is_same = match flow.called() {
             None => Some(&*flow.pod) == symptom.server_pod && Some(flow.address) == last.host(),

@@ -60,7 +60,7 @@ pub fn attempts_since_first_failure(
             .clone()
             .all(|of| own(of) >= of.recent_failed || is_after(of.since, -1.0))
         && symptoms.iter().all(|of| of.events.are_one_run());
-    // The successes in the reading of the first failure then came before it. An older agent does not report them.
+    // The successes in the reading of the first failure then came before it.
     if has_only_failed && episode.last_success.is_some() {
         return Some(
             episodes

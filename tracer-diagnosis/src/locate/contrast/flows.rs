@@ -21,7 +21,7 @@ fn working<'a>(
         .events
         .first()
         .map_or(0.0, |of| counters.age(of.time));
-    let all = counters.snapshot.flows.iter().flatten();
+    let all = counters.snapshot.flows.iter();
     all.filter(move |of| {
         !of.via_proxy
             && of.traffic.answers > 0
@@ -169,7 +169,7 @@ fn later_requests<'a>(calls: &[Call<'a, '_>]) -> Option<Group<'a>> {
         if !counted.insert((of.pod, of.called)) {
             continue;
         }
-        let flows = node.evidence.counters.snapshot.flows.iter().flatten();
+        let flows = node.evidence.counters.snapshot.flows.iter();
         let own = flows.filter(|flow| Some(&*flow.pod) == of.pod && flow.called() == of.called);
         for traffic in own.map(|flow| &flow.traffic) {
             // In other protocols, a handshake or a greeting comes before the first request.

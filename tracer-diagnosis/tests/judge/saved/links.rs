@@ -75,7 +75,7 @@ fn simulated(nodes: u16, link: impl Fn([u16; 2]) -> Link) -> Vec<String> {
             node: name.clone(),
             time: recorded.time,
             window_seconds: recorded.window_seconds,
-            flows: Some(flows.collect()),
+            flows: flows.collect::<Vec<_>>().into(),
             ..Snapshot::default()
         };
         snapshot.addresses.pods = Some((0..8).map(|pod| address(node, pod)).collect());
@@ -179,7 +179,7 @@ fn a_node_that_finds_damage_is_sick_only_if_the_packets_are_its_own() {
 fn the_only_node_that_the_receivers_talk_to_is_not_blamed_for_damage() {
     let mut answers = load("node-damages-packets");
     for node in &mut answers.observations {
-        let flows = node.observation.snapshot.flows.as_mut().unwrap();
+        let flows = &mut node.observation.snapshot.flows;
         flows.retain(|flow| {
             node.name == "node3" || flow.address.to_string().starts_with("10.244.3.")
         });

@@ -12,7 +12,7 @@ use super::*;
 /// Asks about the pod with this text in its name.
 fn about(mut answers: Answers, name: &str) -> Answers {
     let nodes = answers.observations.iter();
-    let mut flows = nodes.flat_map(|of| of.observation.snapshot.flows.iter().flatten());
+    let mut flows = nodes.flat_map(|of| of.observation.snapshot.flows.iter());
     let pod = flows.find(|of| of.pod.contains(name)).unwrap().pod.clone();
     answers.scope = Scope::from_iter([Subject::Pod(pod)]);
     answers

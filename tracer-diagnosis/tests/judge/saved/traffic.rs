@@ -23,7 +23,7 @@ pub(super) fn with(
     change: impl Fn(&mut Flow),
 ) -> Answers {
     let nodes = answers.observations.iter_mut();
-    let flows = nodes.flat_map(|of| of.observation.snapshot.flows.iter_mut().flatten());
+    let flows = nodes.flat_map(|of| of.observation.snapshot.flows.iter_mut());
     flows
         .filter(|of| of.pod.contains(pod) && of.side == side)
         .for_each(change);
@@ -89,7 +89,7 @@ fn an_agent_without_flows_gives_no_proof() {
         .observations
         .iter_mut()
         .find(|of| of.name == "node1");
-    home.unwrap().observation.snapshot.flows = None;
+    home.unwrap().observation.snapshot.flows = None.into();
     assert!(answers.verdict().unwrap().proof.is_none());
 }
 
@@ -168,7 +168,7 @@ fn a_proxy_whose_retries_succeed_does_not_fail_its_clients() {
         .observations
         .iter_mut()
         .find(|of| of.name == "node2");
-    let flows = node.unwrap().observation.snapshot.flows.as_mut().unwrap();
+    let flows = &mut node.unwrap().observation.snapshot.flows;
     let pod = &flows
         .iter()
         .find(|of| of.pod.contains("/quiet-"))

@@ -27,7 +27,7 @@ impl Redactor {
     ///
     /// The evidence passes through this version's types. That drops the fields of a newer agent, which may contain anything.
     pub fn recording(&mut self, raw: &mut Raw) -> Result<()> {
-        let snapshot: Snapshot = serde_json::from_str(&raw.snapshot)?;
+        let snapshot = Snapshot::from_stored(serde_json::from_str(&raw.snapshot)?)?;
         raw.snapshot = self.redact(serde_json::to_value(snapshot)?).to_string();
         // Better now than when the evidence is gone.
         serde_json::from_str::<Snapshot>(&raw.snapshot)

@@ -141,7 +141,7 @@ fn has_worked_under(evidence: &Evidence, symptom: &Symptom, policies: &[String])
     });
     let times = changes.map(Change::last).max().zip(symptom.first());
     let client = symptom.packet().and_then(Failure::host);
-    let mut flows = evidence.counters.snapshot.flows.iter().flatten();
+    let mut flows = evidence.counters.snapshot.flows.iter();
     times.is_some_and(|(edited, first)| seconds_between(edited, first) > POLICY_ENFORCED)
         && flows.any(|flow| {
             let is_same = match flow.side {

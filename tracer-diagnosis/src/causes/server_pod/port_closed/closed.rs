@@ -199,7 +199,7 @@ fn answers_none(evidence: &Evidence, symptom: &Symptom) -> bool {
         return false;
     };
     // Each success starts the count of failures in a row again. So may another build of the agent.
-    let started = Some(evidence.counters.snapshot.watched_since());
+    let started = Some(*evidence.counters.snapshot.watched_since);
     let has_restarted = symptom.events.first().map(|of| of.time) < started;
     last.circumstances.in_a_row.is_some()
         && !last.circumstances.others_connect
