@@ -45,7 +45,7 @@ pub enum Decided {
     Detour(u64),
     /// The question with this tag got NXDOMAIN in a search that then succeeded.
     Passed(u64),
-    /// Searches were forgotten, because there were too many.
+    /// Searches were forgotten, because there were too many, or because answers are missing.
     Incomplete,
 }
 
@@ -171,6 +171,10 @@ impl Searches {
             client.decide(0, u64::MAX, &mut |decided| {
                 self.decided.push((key, decided));
             });
+            let mut searches = client.names.values().flat_map(|alike| &alike.searches);
+            if searches.any(Search::has_waiting) {
+                self.decided.push((key, Decided::Incomplete));
+            }
             client.clear();
         };
         match only {
@@ -355,6 +359,9 @@ impl Alike {
             .extract_if(.., |pending| pending.is_ended_by(name, stems))
         {
             ended.stems = search.shared(name, stems).unwrap_or(stems);
+            if is_address {
+                search.note_address(answer, name);
+            }
             // A name that has just failed is not muted, because that would hide its next failure.
             let mut has_failed = is_address && search.was_denied(name, answer.is_ipv6)
                 || has_ipv4 && search.was_denied(name, false);

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 use tracer_common::dns::{AnswerHead, Reply};
 use tracer_model::event::NoAddress;
 
-use super::name::DnsName;
+use super::{QUICK_NS, name::DnsName};
 use crate::{hooks::answers::Answer, host::resolv_conf::ResolvConf};
 
 /// Lookups within this time are kept together. Nanoseconds.
@@ -58,6 +58,8 @@ struct Candidate {
     answer: NoAddress,
     /// The kernel's tags of its questions that got NXDOMAIN, by family.
     tags: [Option<u64>; 2],
+    /// By family: the lookups that have asked for it once, and may ask again. See [`Search::is_second_try`].
+    first_tries: [u64; 2],
 }
 
 impl Candidate {
@@ -144,6 +146,12 @@ impl Search {
     /// Adds an answer without an address.
     pub fn add(&mut self, answer: &Answer, name: &DnsName, stems: Stems) {
         self.stems = stems;
+        let is_second_try = self.is_second_try(answer, name);
+        if !self.follows_last(answer) {
+            for candidate in &mut self.candidates {
+                candidate.first_tries = [0; 2];
+            }
+        }
         self.last = (answer.head, answer.server());
         let known = self.candidates.iter().position(|tried| tried.name == *name);
         if known.is_none() && self.candidates.len() < MOST_CANDIDATES {
@@ -153,6 +161,7 @@ impl Search {
                 ipv6: 0,
                 truncated: 0,
                 tags: [None; 2],
+                first_tries: [0; 2],
                 answer: NoAddress::Nxdomain,
             });
         }
@@ -177,8 +186,14 @@ impl Search {
             (_, false) => &mut candidate.ipv4,
             (_, true) => &mut candidate.ipv6,
         };
+        let first_tries = &mut candidate.first_tries[usize::from(answer.is_ipv6)];
+        if is_second_try {
+            *first_tries -= 1;
+            return;
+        }
+        *first_tries += 1;
         *count += 1;
-        // Each lookup asks for a candidate once.
+        // Otherwise, each lookup asks for a candidate once.
         if *count > self.begun {
             self.begun += 1;
             let now_ns = answer.head.ktime_ns;
@@ -187,6 +202,43 @@ impl Search {
                 _ => self.waiting.push_back((now_ns, 1)),
             }
         }
+    }
+
+    /// True if this answer is for a lookup that has asked for this name before. glibc tries a name with enough dots before the search
+    /// list, and again if that list has the domain `.`. Other resolvers do not, so the query must directly follow the last answer.
+    fn is_second_try(&self, answer: &Answer, name: &DnsName) -> bool {
+        let asks_twice =
+            |conf: &Arc<ResolvConf>| conf.searches_root && name.count() > usize::from(conf.ndots);
+        let is_open = |itself: &Candidate| {
+            itself.name == *name && itself.first_tries[usize::from(answer.is_ipv6)] > 0
+        };
+        self.conf.as_ref().is_some_and(asks_twice)
+            && self.itself().is_some_and(is_open)
+            && self.follows_last(answer)
+    }
+
+    /// True if the process that got the last answer had sent this query by then, or did so at once.
+    fn follows_last(&self, Answer { head, .. }: &Answer) -> bool {
+        let asked_ns = head.ktime_ns.saturating_sub(u64::from(head.waited) << 10);
+        head.pid == self.last.0.pid && asked_ns < self.last.0.ktime_ns + QUICK_NS
+    }
+
+    /// Takes back the latest lookup, if this address is the answer to its second try.
+    pub fn note_address(&mut self, answer: &Answer, name: &DnsName) {
+        if self.is_second_try(answer, name)
+            && let Some((_, lookups)) = self.waiting.back_mut()
+        {
+            *lookups = lookups.saturating_sub(1);
+            self.begun = self.begun.saturating_sub(1);
+            for candidate in &mut self.candidates {
+                candidate.ipv4 = candidate.ipv4.min(self.begun);
+            }
+        }
+    }
+
+    /// True if some of its lookups are not decided yet.
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     /// True if the client's search list is known.

@@ -98,6 +98,40 @@ impl Lab {
 }
 
 #[test]
+fn a_lookup_counts_once_although_the_domain_dot_repeats_its_query() {
+    const NAME: &str = "db.shop.svc.k8s";
+    // glibc asks twice, and musl once.
+    for (conf, tries) in [("search .", 2), ("search .", 1), ("", 1)] {
+        let mut lab = Lab::new(Some(conf));
+        for _ in 0..7 {
+            (0..tries).for_each(|_| lab.both(NAME, Reply::NxDomain));
+            lab.now_ns += SECOND_NS / 5;
+        }
+        let lookups = lab.misses_after(10).into_iter().map(|miss| miss.lookups);
+        assert_eq!(lookups.sum::<u64>(), 7, "{conf}, {tries}");
+    }
+    let mut lab = Lab::new(Some("search ."));
+    for second in [Reply::NxDomain, Reply::Address] {
+        lab.answer(NAME, false, Reply::NxDomain);
+        lab.answer(NAME, false, second);
+        lab.now_ns += SECOND_NS / 5;
+    }
+    assert_eq!(lab.failed(), [format!("1 {NAME}")]);
+}
+
+#[test]
+fn lookups_that_are_forgotten_after_a_loss_make_the_count_incomplete() {
+    for (reply, is_incomplete) in [(Reply::NxDomain, true), (Reply::Address, false)] {
+        let mut lab = Lab::new(None);
+        lab.answer("db.example", false, reply);
+        lab.searches.give_up(None);
+        let mut decided = lab.searches.take().into_iter();
+        let found = decided.any(|(_, decided)| matches!(decided, Decided::Incomplete));
+        assert_eq!(found, is_incomplete);
+    }
+}
+
+#[test]
 fn a_name_fails_only_if_no_candidate_has_an_address() {
     for conf in [Some(POD), None] {
         let mut lab = Lab::new(conf);

@@ -168,7 +168,7 @@ impl Clients {
     /// Calls `take` with each client that has new counts, and with its pod. Forgets idle clients.
     pub fn hand_over(&mut self, now_ns: u64, mut take: impl FnMut(&Arc<Owner>, &mut Client)) {
         self.known.retain(|key, client| {
-            if client.answers > 0
+            if (client.answers > 0 || client.gap_ns > 0)
                 && client.read.is_some()
                 && let Some(owner) = client.owner(*key, &self.resolver)
             {

@@ -191,7 +191,7 @@ impl Pods {
         pod.answers.add(now_ns, client.answers);
         pod.detours.add(now_ns, client.detours);
         pod.ndots = client.conf.as_ref().map_or(pod.ndots, |conf| conf.ndots);
-        pod.gap_ns = pod.gap_ns.max(client.gap_ns);
+        pod.gap_ns = pod.gap_ns.max(std::mem::take(&mut client.gap_ns));
         if let Some((domain, address, answers)) = client.captures.found.take() {
             pod.captured.add(now_ns, answers);
             pod.wildcard = (domain, address.or(pod.wildcard.1));
