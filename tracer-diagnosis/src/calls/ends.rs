@@ -36,7 +36,10 @@ pub struct Book<'a> {
     endpoints: HashMap<SocketAddr, &'a str>,
     names: HashMap<IpAddr, Vec<NameOfAddress>>,
     outside: HashSet<IpAddr>,
+    /// The names whose latest pod is deleted.
     deleted: HashSet<&'a str>,
+    /// The addresses that a deleted pod had, each with its name. A StatefulSet's next pod has the same name.
+    vacated: HashSet<(IpAddr, &'a str)>,
 }
 
 impl<'a> Book<'a> {
@@ -55,6 +58,7 @@ impl<'a> Book<'a> {
             names: HashMap::new(),
             outside: HashSet::new(),
             deleted: HashSet::new(),
+            vacated: HashSet::new(),
         };
         for node in &cluster.nodes {
             for address in node.own_addresses() {
@@ -77,13 +81,46 @@ impl<'a> Book<'a> {
             book.endpoints
                 .extend(port.backends.iter().map(|at| (*at, &*port.service)));
         }
-        let deleted = directory.pods.iter().filter(|pod| pod.deleted.is_some());
-        book.deleted.extend(deleted.map(|pod| &*pod.pod));
         for node in &cluster.nodes {
             book.add_node(*node);
         }
+        book.add_lives();
         book.add_names();
         book
+    }
+
+    /// What the API server shows of the latest pod with each name replaces what the nodes have seen of earlier ones.
+    fn add_lives(&mut self) {
+        let (nodes, directory) = (self.cluster.nodes.iter(), self.cluster.directory());
+        let mut lives: Vec<_> = nodes
+            .flat_map(|node| &node.evidence.facts().lifecycle.pods)
+            .collect();
+        // One node may know of a deletion before another does.
+        lives.sort_by_key(|life| (life.created, life.deleted));
+        for life in lives {
+            self.set_deleted(&life.pod, &life.addresses, life.deleted.is_some());
+        }
+        let hosts = directory.hosts.iter();
+        let hosts: HashMap<_, _> = hosts
+            .filter_map(|of| Some((of.pod.as_deref()?, &*of.addresses)))
+            .collect();
+        for pod in &directory.pods {
+            let addresses = hosts.get(&*pod.pod).copied().unwrap_or_default();
+            self.set_deleted(&pod.pod, addresses, pod.deleted.is_some());
+        }
+    }
+
+    fn set_deleted(&mut self, pod: &'a str, addresses: &[IpAddr], is_deleted: bool) {
+        let addresses = addresses.iter().map(|at| (at.to_canonical(), pod));
+        if is_deleted {
+            self.deleted.insert(pod);
+            self.vacated.extend(addresses);
+        } else {
+            self.deleted.remove(pod);
+            for address in addresses {
+                self.vacated.remove(&address);
+            }
+        }
     }
 
     /// The subject's lookups, each with its node. The latest first.
@@ -147,7 +184,8 @@ impl<'a> Book<'a> {
         }
         for former in &snapshot.addresses.former {
             self.add(former.address, Some(&former.last_owner), Some(name));
-            // A StatefulSet's next pod has the same name.
+            self.vacated
+                .insert((former.address.to_canonical(), &former.last_owner));
             if evidence
                 .counters
                 .figures(Some(&former.last_owner))
@@ -157,10 +195,6 @@ impl<'a> Book<'a> {
             }
         }
         for life in &facts.lifecycle.pods {
-            // Only the members of a StatefulSet have a Service, and their names return.
-            if life.deleted.is_some() && life.service.is_none() {
-                self.deleted.insert(&life.pod);
-            }
             for address in &life.addresses {
                 self.add(*address, Some(&life.pod), None);
             }
@@ -186,7 +220,7 @@ impl<'a> Book<'a> {
                 node,
             } => {
                 self.add(address, Some(pod), node.as_deref());
-                self.deleted.insert(pod);
+                self.vacated.insert((address.to_canonical(), pod));
             }
             facts::Holder::Outside { like_pods: false } => drop(self.outside.insert(address)),
             _ => {}
@@ -206,8 +240,9 @@ impl<'a> Book<'a> {
             return;
         };
         let is_pod_gone = peer.is_gone && peer.service.is_none();
-        self.deleted
-            .extend(peer.pod.as_deref().filter(|_| is_pod_gone));
+        let gone = peer.pod.as_deref().filter(|_| is_pod_gone);
+        self.vacated
+            .extend(gone.map(|pod| (server.ip().to_canonical(), pod)));
         let called = event.rare.translated_from.or(event.destination);
         self.services.extend(called.zip(peer.service.as_deref()));
         if peer.service.is_none() || called != Some(server) {
@@ -215,15 +250,20 @@ impl<'a> Book<'a> {
         }
     }
 
-    /// True if this pod is deleted, or is being deleted.
+    /// True if the latest pod with this name is deleted, or is being deleted.
     pub fn is_deleted(&self, pod: &str) -> bool {
         self.deleted.contains(pod)
+    }
+
+    /// The same for the pod with this name that had this address.
+    fn is_deleted_at(&self, address: IpAddr, pod: &str) -> bool {
+        self.is_deleted(pod) || self.vacated.contains(&(address.to_canonical(), pod))
     }
 
     /// The pod that has an address: one that is not deleted, if several had it.
     pub fn pod_at(&self, address: IpAddr) -> Option<&'a str> {
         let pods = self.pods.get(&address.to_canonical())?.keys().copied();
-        pods.min_by_key(|pod| self.is_deleted(pod))
+        pods.min_by_key(|pod| self.is_deleted_at(address, pod))
     }
 
     /// The known addresses of Services, each with its Service.
@@ -231,9 +271,10 @@ impl<'a> Book<'a> {
         self.services.iter().map(|(at, name)| (*at, *name))
     }
 
-    /// An address of a pod.
+    /// An address of a pod: that of the latest, if several had its name.
     pub fn address_of(&self, pod: &str) -> Option<IpAddr> {
-        self.addresses.get(pod)?.first().copied()
+        let all = self.addresses.get(pod)?.iter().copied();
+        all.min_by_key(|at| self.is_deleted_at(*at, pod))
     }
 
     /// Whether this pod has the address. `None` if none of its addresses is known.
@@ -252,7 +293,7 @@ impl<'a> Book<'a> {
         let holder = |pod: Option<&str>, node: Option<&str>| Holder {
             pod: pod.map(str::to_owned),
             node: node.map(str::to_owned),
-            is_deleted: pod.is_some_and(|pod| self.is_deleted(pod)),
+            is_deleted: pod.is_some_and(|pod| self.is_deleted_at(address, pod)),
         };
         let pods = self.pods.get(&address).into_iter().flatten();
         let nodes = self.nodes.get(&address).into_iter().flatten();

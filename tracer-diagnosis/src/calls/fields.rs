@@ -217,7 +217,7 @@ pub(super) fn of_flow(node: Node, flow: &Flow, book: &Book) -> Record {
         record.0.retain(|field, _| field == "last_use_exit_seconds");
     }
     record.0.extend(
-        book.is_deleted(&flow.pod)
+        (flow.pod_replaced || book.is_deleted(&flow.pod))
             .then(|| ("pod_deleted".to_owned(), Value::Set)),
     );
     record.text("pod", Some(book.short(&flow.pod)));
