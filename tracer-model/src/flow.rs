@@ -202,6 +202,13 @@ impl Traffic {
         }
     }
 
+    /// The answers that had no error, and did not break off.
+    pub fn whole_answers(&self) -> u64 {
+        let errors = self.errors.iter().filter(|of| of.error.fails_request());
+        let broken = [Ending::CutOff, Ending::Stalled].map(|ending| self.count(ending));
+        (errors.map(|of| of.count).chain(broken)).fold(self.answers, u64::saturating_sub)
+    }
+
     /// An estimate of the requests: at least one for each connection.
     pub fn calls(&self) -> u64 {
         self.answers.max(self.connections())

@@ -136,14 +136,13 @@ pub(crate) fn of_pair<'a>(pair: &Pair<'a>) -> BTreeMap<&'static str, Calls<'a>> 
         let calls = all.entry(name).or_default();
         calls.count = calls.count.max(count);
     }
-    if sources.is_exact() {
-        for result in tcp::Outcome::RESULTS.map(tcp::Outcome::name) {
-            let counts = sources
-                .connects
-                .iter()
-                .filter_map(|of| of.failed.get(result));
-            all.entry(result).or_default().count = sum(counts.copied());
+    for result in tcp::Outcome::RESULTS {
+        let counted = sources.failed_connects_with(result);
+        if sources.is_exact() || counted > 0 && pair.called.is_none() {
+            all.entry(result.name()).or_default().count = counted;
         }
+    }
+    if sources.is_exact() {
         all.entry("failed_lookup").or_default().count = sources.lookups.map_or(0, |of| of.failed);
     }
     // An event may be from before the wait ended.

@@ -6,9 +6,12 @@ use tracer_common::Hook;
 
 use super::groups::{Client, Group};
 use crate::evidence::cluster::{Cluster, Node};
-use crate::judge::{Question, health::blind_nodes};
+use crate::judge::{Question, health::blind_nodes, ledger::Sources};
 use crate::render::nodes::missing;
 use crate::words::list;
+
+const WITHOUT_EVENTS: &str =
+    "some failed calls have no event, so their details and names are missing";
 
 /// The seconds that the figures cover: the window, or less if no agent has run that long.
 pub(crate) fn period(cluster: &Cluster) -> f64 {
@@ -84,7 +87,7 @@ pub(crate) fn of(
                 [Hook::Tcp, Hook::Dns]
                     .into_iter()
                     .any(|hook| counters.has_gaps(hook)),
-                "some failed calls have no event, so their details and names are missing",
+                WITHOUT_EVENTS,
             ),
             (
                 counters.has_gaps(Hook::Drops),
@@ -119,9 +122,18 @@ pub(crate) fn of(
             Client::Address(at) => Some(at),
             Client::Pod(_) => None,
         });
-        if client
-            .or(pair.called.map(|at| at.ip()))
-            .is_some_and(|at| at.is_unspecified())
+        let sources = pair.entry.iter().map(|entry| &entry.sources);
+        if sources
+            .clone()
+            .flat_map(Sources::symptoms)
+            .any(|of| of.is_of_other_servers)
+        {
+            add(WITHOUT_EVENTS, &pair.node);
+        }
+        if sources.flat_map(|of| &of.connects).any(|of| of.is_sum())
+            || client
+                .or(pair.called.map(|at| at.ip()))
+                .is_some_and(|at| at.is_unspecified())
         {
             add(
                 "the quietest peers are summed as other servers or clients, where --to cannot find them",

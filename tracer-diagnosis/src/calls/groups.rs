@@ -121,7 +121,16 @@ pub(crate) fn of<'a>(
         let called = pair
             .called
             .filter(|at| client.is_none() || book.pod_at(at.ip()).is_none());
-        let key = (own, client, pair.transport, called, pair.port);
+        // A row has one unit.
+        let counts_lookups = (pair.entry.as_ref()).is_some_and(|of| of.sources.counts_lookups());
+        let key = (
+            own,
+            client,
+            pair.transport,
+            called,
+            pair.port,
+            counts_lookups,
+        );
         let group = groups.entry(key).or_insert_with(|| Group {
             direction: client.map_or(Direction::Out, |_| Direction::In),
             transport: pair.transport,

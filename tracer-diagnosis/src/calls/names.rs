@@ -24,6 +24,8 @@ struct Failed<'a> {
     node: Node<'a>,
     pod: &'a str,
     name: Option<&'a str>,
+    /// The type of the query. `None` for whole lookups.
+    kind: Option<&'a str>,
     server: Option<SocketAddr>,
     result: &'static str,
     count: u64,
@@ -50,6 +52,7 @@ pub(super) fn of(cluster: &Cluster, book: &Book, groups: &[Group], to: Option<&T
         node,
         pod: &event.pod,
         name: event.name.as_deref(),
+        kind: Some(event.name_type.as_deref().unwrap_or_default()),
         server: event.destination,
         result: event
             .outcome
@@ -75,6 +78,7 @@ pub(super) fn of(cluster: &Cluster, book: &Book, groups: &[Group], to: Option<&T
         node,
         pod: &of.pod,
         name: Some(&*of.qname).filter(|name| !name.is_empty() && *name != REDACTED),
+        kind: None,
         server: of.server,
         result: lookup::result(Reply::NoAddress(of.answer)),
         count: of.failed,
@@ -105,12 +109,73 @@ pub(super) fn of(cluster: &Cluster, book: &Book, groups: &[Group], to: Option<&T
             }
         }
     }
+    name_the_others(&mut all);
     let rows = all
         .into_iter()
         .filter_map(|(key, evidence)| row(key, &evidence, book, to));
     let mut names: Vec<Name> = rows.collect();
     names.sort_by_key(|of| Reverse((of.failed, of.lookups)));
     names
+}
+
+/// The agent adds up the failed lookups of a pod that has many missing names. This moves them to the names that are known.
+fn name_the_others<'a>(all: &mut BTreeMap<(Option<&'a str>, Option<SocketAddr>), Evidence<'a>>) {
+    let mut others = BTreeMap::new();
+    let (unnamed, named): (Vec<_>, Vec<_>) =
+        all.iter_mut().partition(|((name, _), _)| name.is_none());
+    for failed in unnamed.into_iter().flat_map(|(_, of)| &mut of.failed) {
+        if failed.kind.is_none() {
+            others.insert((failed.node.name, failed.pod), failed);
+        }
+    }
+    for (_, evidence) in named {
+        for (node, lookup) in &evidence.lookups {
+            let pod = &*lookup.client.pod;
+            let is_missing = lookup
+                .steps
+                .iter()
+                .all(|of| matches!(of.reply, Reply::NoAddress(_)))
+                && lookup.steps.iter().any(|of| of.kind == "A")
+                && evidence.failed.iter().all(|of| of.pod != pod);
+            if let Some(rest) = others.get_mut(&(node.name, pod)).filter(|_| is_missing) {
+                let count = lookup.count().min(rest.count);
+                rest.count -= count;
+                let (name, result) = (Some(lookup.name), lookup::result(lookup.steps[0].reply));
+                evidence.failed.push(Failed {
+                    name,
+                    result,
+                    count,
+                    ..**rest
+                });
+            }
+        }
+    }
+    all.retain(|_, of| {
+        of.failed.retain(|failed| failed.count > 0);
+        !of.failed.is_empty() || !of.lookups.is_empty()
+    });
+}
+
+/// The failed lookups by result. Each lookup asks a question once, so of a pod's failed queries, only the most frequent question counts.
+fn results(all: &[Failed]) -> BTreeMap<String, u64> {
+    let mut pods: BTreeMap<_, BTreeMap<_, Vec<&Failed>>> = BTreeMap::new();
+    for of in all {
+        let questions = pods
+            .entry((of.node.name, of.pod, of.kind.is_some()))
+            .or_default();
+        let question = (of.name, of.kind, of.server);
+        questions.entry(question).or_default().push(of);
+    }
+    let most = pods.into_values().filter_map(|questions| {
+        let all = questions.into_values();
+        all.max_by_key(|failed| sum(failed.iter().map(|of| of.count)))
+    });
+    let mut results: BTreeMap<String, u64> = BTreeMap::new();
+    for failed in most.flatten() {
+        let known = results.entry(failed.result.to_owned()).or_default();
+        *known = known.saturating_add(failed.count);
+    }
+    results
 }
 
 /// `None` if `to` does not select it.
@@ -135,11 +200,8 @@ fn row(
         })
     };
     (matched.is_some() || to.is_none_or(is_at_server)).then_some(())?;
-    let mut results: BTreeMap<String, u64> = BTreeMap::new();
-    for failed in &all.failed {
-        let known = results.entry(failed.result.to_owned()).or_default();
-        *known = known.saturating_add(failed.count);
-    }
+    let results = results(&all.failed);
+    let failed = sum(results.values().copied());
     let pods: BTreeSet<&str> = (all.failed.iter().map(|of| of.pod))
         .chain(lookups().map(|of| &*of.client.pod))
         .collect();
@@ -156,11 +218,11 @@ fn row(
         name: name.map(str::to_owned),
         server: server.map_or_else(|| "unknown".to_owned(), |end| book.label(&end)),
         pods: pods.into_iter().map(str::to_owned).collect(),
-        lookups: example.map(|_| sum(lookups().map(|of| of.count()))),
+        lookups: example.map(|_| sum(lookups().map(|of| of.count())).max(failed)),
         sampled: answers.any(|of| of.sampled),
         seconds: example.map(|(_, of)| of.seconds()),
         lookup: example.map(|(node, of)| lookup::report(of, *node, book.cluster)),
-        failed: sum(results.values().copied()),
+        failed,
         results,
         matched: matched.map(|name| format!("the looked-up name {name}")),
     })

@@ -132,7 +132,7 @@ pub struct Row {
     pub workload: String,
     /// The end that the workload is.
     pub side: Side,
-    /// What is counted.
+    /// What is counted. For `dns`, a row with an `address` counts queries, and the row without one counts lookups.
     pub transport: Transport,
     /// The other end's address, with the server's port. Port 0 stands for the peers that got no row.
     /// `null` in the row of the names without an address, which counts only failed lookups.
@@ -333,7 +333,8 @@ impl View {
             let transport = match row.transport {
                 Transport::Tcp => "tcp",
                 Transport::Udp => "udp",
-                Transport::Dns => "dns",
+                Transport::Dns if row.address.is_some() => "query",
+                Transport::Dns => "name",
             };
             let [since, until] = [row.calls.since, row.until].map(|time| clock(time, time));
             let cells = format!(

@@ -11,7 +11,7 @@ use super::{
     ends::Book,
     groups::{Client, Group, Pair},
     tracked,
-    view::{Direction, End, Error, Row, Transport},
+    view::{Direction, End, Error, Row, Transport, Unit},
 };
 use crate::evidence::rows::worst;
 use crate::judge::ledger;
@@ -51,6 +51,28 @@ fn traffic(pair: &Pair) -> Option<Traffic> {
         std::mem::swap(&mut traffic.bytes_sent, &mut traffic.bytes_received);
     }
     (!flows.is_empty()).then_some(traffic)
+}
+
+/// The calls of a pair that got an answer. `None` if its calls are not counted.
+fn answered(pair: &Pair) -> Option<u64> {
+    let served = pair.entry.as_ref()?.row.served;
+    Some(traffic(pair).map_or(served, |all| served.min(all.whole_answers())))
+}
+
+/// The failed calls of a pair that the client gave up, or that are still open.
+fn given_up(pair: &Pair) -> u64 {
+    let Some(row) = pair
+        .entry
+        .as_ref()
+        .map(|entry| &entry.row)
+        .filter(|row| row.failed > 0)
+    else {
+        return 0;
+    };
+    let all = endings::of_pair(pair);
+    let count = |names: [&str; 2]| sum(names.map(|name| all.get(name).map_or(0, |of| of.count)));
+    let overdue = count(["waiting", "connecting"]).saturating_sub(row.waiting);
+    sum([count(["given_up", "unaccepted"]), overdue]).min(row.failed)
 }
 
 pub(crate) fn row(group: &Group, book: &Book) -> Row {
@@ -105,6 +127,15 @@ pub(crate) fn row(group: &Group, book: &Book) -> Row {
         port: group.pairs[0].port,
         receivers: servers(pairs().flat_map(Pair::receivers).collect()),
         transport: group.transport,
+        unit: match group.transport {
+            Transport::Tcp => Unit::Requests,
+            Transport::Udp => Unit::Datagrams,
+            Transport::Dns if entries().any(|of| of.sources.counts_lookups()) => Unit::Lookups,
+            Transport::Dns => Unit::Queries,
+        },
+        sampled: entries().any(|of| of.row.is_cut),
+        queries: (entries().filter_map(|of| Some(of.sources.lookups?.lookups)))
+            .reduce(u64::saturating_add),
         protocols: protocols(group, traffic.as_ref()),
         via_proxy: entries()
             .flat_map(|of| &of.sources.flows)
@@ -112,11 +143,13 @@ pub(crate) fn row(group: &Group, book: &Book) -> Row {
         open: of_flows(|all| all.open),
         seen: group.in_ledger(|row| row.seen),
         served: group.in_ledger(|row| row.served),
+        answered: pairs().filter_map(answered).reduce(u64::saturating_add),
         waiting: group.in_ledger(|row| row.waiting),
         expected: group.in_ledger(|row| row.expected).unwrap_or_default(),
         past: worst(pasts).copied(),
         corrected,
         failed: group.failed(),
+        given_up: sum(pairs().map(given_up)),
         unexplained: group.in_ledger(|row| row.unexplained).unwrap_or_default(),
         answer_seconds: (traffic.as_ref().and_then(|all| all.answer_seconds))
             .or_else(|| lookup_seconds(group))

@@ -4,7 +4,7 @@ use std::{fmt::Write as _, time::SystemTime};
 
 use tracer_model::text::{self, printable, width, wrap};
 
-use super::view::{Direction, End, Ending, Name, Row, Transport, View};
+use super::view::{Direction, End, Ending, Name, Row, Transport, Unit, View};
 use crate::render::{
     lookup::{details, outcome},
     past,
@@ -17,12 +17,13 @@ const ROWS: usize = 25;
 const FACTS: usize = 5;
 const ADDRESSES: usize = 2;
 /// The columns after the peer, each with its width. A narrow terminal gets the last two in words instead.
-const COLUMNS: [(&str, usize); 8] = [
+const COLUMNS: [(&str, usize); 9] = [
     ("PROTO", 6),
     ("OPEN", 5),
-    ("SERVED", 7),
+    ("ANSWERED", 9),
     ("WAITING", 8),
     ("FAILED", 7),
+    ("GIVEN-UP", 9),
     ("TIME", 7),
     ("SENT", 8),
     ("RECEIVED", 9),
@@ -215,12 +216,14 @@ impl Table {
                 text::seconds(time)
             }
         });
+        let more = if row.sampled { "+" } else { "" };
         let cells = [
             protocol.to_owned(),
             cell(row.open, figure),
-            cell(row.served, figure),
+            cell(row.answered, figure) + more,
             cell(row.waiting, figure),
-            figure(row.failed),
+            figure(row.failed.saturating_sub(row.given_up)) + more,
+            cell(row.seen.map(|_| row.given_up), figure),
             time.unwrap_or_else(|| "-".into()),
             cell(row.bytes_sent, bytes),
             cell(row.bytes_received, bytes),
@@ -254,6 +257,7 @@ impl Table {
             self.detail("called", &self.addresses(&row.called));
         }
         self.detail("sent to", &self.addresses(&row.receivers));
+        self.detail("unit", &unit(row));
         let mut traffic = Vec::new();
         if let Some((sent, received)) = row.datagrams_sent.zip(row.datagrams_received) {
             traffic.push(format!(
@@ -430,6 +434,24 @@ impl Table {
             );
         }
         self.left_out(rest.len() + view.names_omitted, "names");
+    }
+}
+
+/// The unit of a DNS server's row. The protocol shows that of the others.
+fn unit(row: &Row) -> String {
+    match row.unit {
+        Unit::Requests | Unit::Datagrams => String::new(),
+        Unit::Queries => "queries; a lookup may take several".to_owned(),
+        Unit::Lookups => {
+            let queries = (row.queries)
+                .map(|all| format!(", which took {}", counted(all, "query", "queries")));
+            let more = if row.sampled {
+                "; + means at least"
+            } else {
+                ""
+            };
+            format!("lookups{}{more}", queries.unwrap_or_default())
+        }
     }
 }
 

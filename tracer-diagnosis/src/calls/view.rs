@@ -70,6 +70,20 @@ pub enum Direction {
     In,
 }
 
+/// The unit of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Unit {
+    /// Requests, and connects that fail or wait.
+    Requests,
+    /// UDP datagrams.
+    Datagrams,
+    /// DNS queries.
+    Queries,
+    /// The lookups of applications, at a DNS server that has no address for some.
+    Lookups,
+}
+
 /// The calls between the subject and one peer, in one direction.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Row {
@@ -91,6 +105,13 @@ pub struct Row {
     pub receivers: Vec<End>,
     /// What is counted.
     pub transport: Transport,
+    /// The unit of the calls.
+    pub unit: Unit,
+    /// True if there may have been more calls, because answers to lookups were sampled or lost.
+    pub sampled: bool,
+    /// For a DNS server: the queries that it got. A lookup takes one for each search domain and type.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queries: Option<u64>,
     /// The protocols that headers have shown.
     pub protocols: Vec<&'static str>,
     /// True if a proxy in the client's own pod has accepted connections.
@@ -101,6 +122,8 @@ pub struct Row {
     pub seen: Option<u64>,
     /// As `seen`.
     pub served: Option<u64>,
+    /// The part of `served` that got an answer. The others are connections without a request, or with data that needs no answer.
+    pub answered: Option<u64>,
     /// As `seen`.
     pub waiting: Option<u64>,
     /// As in the `calls` of a verdict.
@@ -109,6 +132,8 @@ pub struct Row {
     pub expected: u64,
     /// As in the `calls` of a verdict. If `seen` is `null`: the connects or datagrams that were dropped, or got an error.
     pub failed: u64,
+    /// The part of `failed` that the client gave up before an answer, or that is still open and has waited too long.
+    pub given_up: u64,
     /// The part of `failed` that is in no finding of the verdict.
     pub unexplained: u64,
     /// What these calls did before, on the node where that says most. Only if some have failed, hang, or are slower than before.
@@ -244,7 +269,7 @@ pub struct Name {
     pub seconds: Option<f64>,
     /// The steps of one pod's lookups.
     pub lookup: Option<crate::verdict::lookup::Lookup>,
-    /// The lookups that got no address, and the queries that got an error or no answer, whether they count as failed or not.
+    /// The lookups that got no address, or in which a query got an error or no answer, whether they count as failed or not.
     pub failed: u64,
     /// The same by result, such as `timeout` or `nxdomain`.
     pub results: BTreeMap<String, u64>,

@@ -555,6 +555,11 @@ impl<'a> Case<'a> {
             (_, Some(service)) => return format!("Service {service}"),
             _ => {}
         }
+        if self.symptoms.iter().any(|of| of.is_of_other_servers) {
+            let is_alone = self.symptoms.iter().all(|of| of.called.is_none());
+            let which = if is_alone { "other" } else { "several" };
+            return format!("{which} destinations");
+        }
         let is_like_main = |of: &&&Symptom| of.is_server_end == self.main().is_server_end;
         let known = self.symptoms.iter().filter(is_like_main);
         let known = known.filter(|of| of.called.is_some() || of.server_pod.is_some());

@@ -90,7 +90,8 @@ pub fn explain<'a>(evidence: &'a Evidence, symptom: &Symptom<'a>) -> Explanation
         symptom.server_pod
     };
     let server = server.filter(|pod| OwnerRef::of(pod).is_known());
-    explanation.of(hosts).of(server.map(Object::Name))
+    let client = symptom.pod.filter(|_| symptom.is_of_other_servers);
+    (explanation.of(hosts).of(server.map(Object::Name))).of(client.map(Object::Client))
 }
 
 /// True if a server on this node has received the request, and has not answered in time.

@@ -210,6 +210,27 @@ impl<'a> Lookups<'a> {
         self.by_pod.get(pod).map_or(&[], Vec::as_slice)
     }
 
+    /// How many lookups of a pod are known to have got an address, from this server or from any. Also true if there may be more.
+    pub fn with_address(&self, pod: &str, server: Option<SocketAddr>) -> (u64, bool) {
+        let own = self.of_pod(pod);
+        let mut is_sampled = own.first().is_none_or(|of| of.client.omitted > 0);
+        let mut all = 0_u64;
+        for lookup in own {
+            let mut kinds = BTreeMap::<_, u64>::new();
+            let found = lookup
+                .steps
+                .iter()
+                .filter(|step| step.reply == Reply::Address);
+            for step in found.filter(|step| server.is_none_or(|at| at == step.server)) {
+                is_sampled |= step.answers.is_some_and(|of| of.sampled);
+                let count = kinds.entry((step.kind, step.over_tcp)).or_default();
+                *count = count.saturating_add(step.count);
+            }
+            all = all.saturating_add(kinds.into_values().max().unwrap_or_default());
+        }
+        (all, is_sampled)
+    }
+
     /// The one in which this pod has tried this name.
     pub fn with_query(&self, pod: &str, name: &str) -> Option<&Lookup<'a>> {
         self.of_pod(pod).get(*self.places.get(&(pod, name))?)

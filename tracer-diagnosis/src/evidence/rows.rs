@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use tracer_model::{
     flow::{Flow, Side},
     past::{Past, Transport},
+    peer_counts::Connects,
     snapshot::Snapshot,
 };
 
@@ -17,6 +18,7 @@ type Key<'a> = (&'a str, Transport, SocketAddr);
 #[derive(Debug)]
 pub struct Rows<'a> {
     flows: MultiIndex<&'a str, &'a Flow>,
+    connects: MultiIndex<&'a str, &'a Connects>,
     pasts: Index<Key<'a>, &'a Past>,
 }
 
@@ -49,12 +51,20 @@ impl<'a> Rows<'a> {
         Self {
             pasts: pasts.collect(),
             flows: flows.map(|of| (&*of.pod, of)).collect(),
+            connects: (snapshot.connects_by_server.iter().flatten())
+                .map(|of| (&*of.pod, of))
+                .collect(),
         }
     }
 
     /// The flows of a pod.
     pub fn flows(&self, pod: &'a str) -> impl Iterator<Item = &'a Flow> {
         self.flows.get(&pod).copied()
+    }
+
+    /// The counters of a pod's failed and waiting connects.
+    pub fn connects(&self, pod: &'a str) -> impl Iterator<Item = &'a Connects> {
+        self.connects.get(&pod).copied()
     }
 
     /// The past of a pod's calls to an address.

@@ -17,7 +17,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tracer_common::{Hook, tcp::Outcome};
 use tracer_model::{
-    event::Signal,
+    event::{FailureKind, Signal},
     flow::Side,
     owner::{OwnerKind, OwnerRef},
     snapshot::Part,
@@ -331,7 +331,10 @@ impl<'a> Sorter<'a, '_> {
             let server = (!connects.is_sum()).then(|| *called.get(&(pod, to)).unwrap_or(&to));
             let ends = (name, pod, Peer::Server(server));
             // Without a loss of events, failures that have no symptom are older than the window.
-            let has_news = connects.waiting > 0 || evidence.counters.has_gaps(Hook::Tcp);
+            let has_news = connects.waiting > 0
+                || evidence.counters.has_gaps(Hook::Tcp)
+                || self.extent == Extent::All
+                    && self.rows.contains_key(&(name, pod, Peer::Server(None)));
             if has_news && self.is_asked(ends) || self.rows.contains_key(&ends) {
                 self.rows.entry(ends).or_default().connects.push(connects);
             }
@@ -374,6 +377,23 @@ impl<'a> Sorter<'a, '_> {
             sources.exact = Some((failed, column));
             failed
         }))
+    }
+
+    /// Divides by result the pod's failed connects that no counter of its rows has.
+    fn unlisted_connects(&mut self, pod: &'a str, mut rest: u64) -> Vec<(Outcome, u64)> {
+        let counters = &self.node.evidence.counters;
+        let of_result = |result: Outcome| {
+            let all = counters.active(Some(pod), FailureKind::Connect(result));
+            let rows = self.rows_of(pod, Signal::Connect);
+            let listed = sum(rows.map(|sources| sources.failed_connects_with(result)));
+            let count = all
+                .map_or(0, |of| of.recent_failed)
+                .saturating_sub(listed)
+                .min(rest);
+            rest -= count;
+            (result, count)
+        };
+        Outcome::RESULTS.map(of_result).into()
     }
 
     fn add_counters(&mut self) {
@@ -437,7 +457,9 @@ impl<'a> Sorter<'a, '_> {
                 let ends = (name, &**pod, peer);
                 if rest > 0 || is_all && is_caller && successes > 0 || self.rows.contains_key(&ends)
                 {
+                    let unlisted = is_exact.then(|| self.unlisted_connects(pod, rest));
                     let sources = self.rows.entry(ends).or_default();
+                    sources.unlisted = unlisted.unwrap_or_default();
                     match &mut sources.exact {
                         Some((exact, _)) => {
                             (*exact, sources.counted) = (sum([*exact, rest]), (successes, 0));

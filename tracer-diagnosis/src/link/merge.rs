@@ -12,8 +12,8 @@ use crate::cause_id::Trait;
 use crate::causes::diagnoses::Seen;
 use crate::causes::explanation::{Blame, UNKNOWN};
 use crate::evidence::Evidence;
-use crate::symptoms::{Symptom, What};
-use crate::thresholds::{BEGAN_TOGETHER, CLIENTS_STOPPED, FEW, PATTERN};
+use crate::symptoms::{Symptom, What, count::sum};
+use crate::thresholds::{BEGAN_TOGETHER, CLIENTS_STOPPED, FEW, MANY_SERVERS, PATTERN, is_most};
 use crate::words::seconds_between;
 
 /// The symptoms of each fault, the most important first. The first one has the cause.
@@ -36,6 +36,7 @@ pub fn merge<'a>(evidence: &Evidence, seen: Vec<Seen<'a>>) -> Vec<Vec<Seen<'a>>>
         }
     }
     widen(&all, &mut sets);
+    join_many_servers(&all, &mut sets);
     let mut faults = sets.groups(all.iter().copied());
     for fault in faults.values_mut() {
         // The calls may have gone to another server for a moment, long ago.
@@ -125,6 +126,7 @@ fn lacks_details(evidence: &Evidence, seen: &Seen) -> bool {
     let lacks_drops =
         cause.id == UNKNOWN && evidence.drops.has_gaps && symptom.lookup_cause().is_none();
     cause.blame > Blame::Nobody
+        && !symptom.is_of_other_servers
         && (symptom.is_call() && !symptom.is_server_end && symptom.events.is_empty() || lacks_drops)
 }
 
@@ -219,6 +221,45 @@ fn widen(all: &[Seen], sets: &mut Sets) {
                 sets.join_all(together.iter().map(|(.., root)| *root));
             }
             rest = later;
+        }
+    }
+}
+
+/// Joins the faults of a pod that fails in the same way at many servers, if they have the same cause. Those without a cause join the
+/// largest of these groups. A fault with a large part of the pod's failures stays apart, so that a scan does not hide an outage.
+fn join_many_servers(all: &[Seen], sets: &mut Sets) {
+    let mut sizes = vec![0_u64; all.len()];
+    let mut pods: BTreeMap<_, Vec<(usize, &Seen)>> = BTreeMap::new();
+    for (place, seen @ Seen { symptom, cause, .. }) in all.iter().enumerate() {
+        let root = sets.root(place);
+        sizes[root] = sizes[root].saturating_add(symptom.failed);
+        if let What::Established(result) | What::Counted(FailureKind::Connect(result)) =
+            symptom.what
+            && symptom.is_own_call()
+            && cause.blame > Blame::Nobody
+        {
+            let key = (symptom.pod, result.name());
+            pods.entry(key).or_default().push((root, seen));
+        }
+    }
+    for own in pods.into_values() {
+        let failed = sum(own.iter().map(|(_, seen)| seen.symptom.failed));
+        let mut causes: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
+        let mut is_mostly_elsewhere = false;
+        for (root, Seen { symptom, cause, .. }) in own {
+            is_mostly_elsewhere |= symptom.is_of_other_servers && is_most(symptom.failed, failed);
+            if symptom.is_of_other_servers || sizes[root] <= failed / MANY_SERVERS as u64 {
+                causes.entry(cause.id).or_default().insert(root);
+            }
+        }
+        let mut unknown = causes.remove(&UNKNOWN).unwrap_or_default();
+        let mut groups: Vec<_> = causes.into_values().collect();
+        groups.sort_by_key(BTreeSet::len);
+        unknown.extend(groups.pop().unwrap_or_default());
+        groups.retain(|roots| roots.len() >= MANY_SERVERS);
+        groups.extend((unknown.len() >= MANY_SERVERS || is_mostly_elsewhere).then_some(unknown));
+        for roots in groups {
+            sets.join_all(roots.into_iter());
         }
     }
 }

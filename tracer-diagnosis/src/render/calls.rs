@@ -55,6 +55,7 @@ fn calls(((node, pod, peer), row): (Ends, &Row)) -> Calls {
         expected: row.expected,
         failed: row.failed,
         unexplained: row.unexplained,
+        sampled: row.is_cut,
     }
 }
 

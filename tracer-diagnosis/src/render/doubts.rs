@@ -65,8 +65,17 @@ fn row(entry: &Entry, connections: &Connections) -> String {
         }
     };
     let calls = doubtful_calls(entry);
-    let all = counted(entry.row.seen.max(calls), unit, &format!("{unit}s"));
-    let mut parts = vec![format!("{} of {all} {ends} did not succeed", count(calls))];
+    let with_unit = |number| counted(number, unit, &format!("{unit}s"));
+    let some = if entry.row.is_cut {
+        format!("at least {}", with_unit(calls))
+    } else {
+        format!(
+            "{} of {}",
+            count(calls),
+            with_unit(entry.row.seen.max(calls))
+        )
+    };
+    let mut parts = vec![format!("{some} {ends} did not succeed")];
     let endings = endings(entry);
     parts.extend((!endings.is_empty()).then(|| format!(": {}", list(endings.iter()))));
     let now = entry.node.evidence.counters.now;

@@ -284,6 +284,11 @@ fn servers(evidence: &Evidence, tally: &Tally) -> Option<String> {
     }
     let mut called: Vec<_> = called.into_iter().collect();
     called.sort_by_key(|(_, (failed, _))| std::cmp::Reverse(*failed));
+    if tally.symptoms().any(|of| of.is_of_other_servers) {
+        let example = called.first().map(|(at, _)| format!(", such as {at}"));
+        let which = example.as_ref().map_or("other", |_| "several");
+        return Some(format!("{which} addresses{}", example.unwrap_or_default()));
+    }
     let is_only = called.len() == 1;
     let named = called
         .iter()

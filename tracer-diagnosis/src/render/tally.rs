@@ -215,10 +215,9 @@ impl<'a> Tally<'a> {
             own.1 = own
                 .1
                 .max(attempts.map(|all| all.saturating_sub(symptom.repeated)));
-            if let Some(episode) = symptom
-                .episode
-                .filter(|_| symptom.is_sampled && !symptom.events.is_empty())
-            {
+            if let Some(episode) = symptom.episode.filter(|_| {
+                symptom.is_sampled && !symptom.events.is_empty() || symptom.is_of_other_servers
+            }) {
                 let key = (
                     symptom.pod,
                     symptom.counted().map(|kind| kind.cause().name()),

@@ -100,11 +100,11 @@ impl Count {
         } else {
             events(is_uncounted).min(beyond_flows - broken)
         };
-        // The counters take the answer "no such name" for a success.
         let unresolved = failed(|symptom| symptom.what == What::Unresolved);
         // Lookups and failed connects have no flow.
         let others = sum([
-            successes.max(unresolved),
+            successes,
+            unresolved,
             failures,
             sum(symptoms
                 .iter()
@@ -114,7 +114,7 @@ impl Count {
         Self {
             seen: sum([in_flows(calls), beyond_flows - broken, others]),
             counted: sum([in_flows(calls), uncounted, others]),
-            served: sum([answered - broken, successes.saturating_sub(unresolved)]),
+            served: sum([answered - broken, successes]),
             attempts: sum([in_flows(Traffic::connections), others]),
         }
     }

@@ -10,10 +10,12 @@ use tracer_model::{
     snapshot::Episode,
 };
 
+use super::count::sum;
 use super::flows::{by_server, is_dns_over_tcp, kind_of};
+use super::sampled::{scale, use_counters};
 use super::symptom::{Symptom, What};
 use crate::evidence::{Events, Evidence};
-use crate::thresholds::{ENOUGH_FOR_SHARE, THRASHING_SHARE, ratio};
+use crate::thresholds::{ENOUGH_FOR_SHARE, THRASHING_SHARE, is_most, ratio};
 
 pub(super) fn symptoms<'a>(evidence: &'a Evidence) -> Vec<Symptom<'a>> {
     let results = [
@@ -153,7 +155,7 @@ fn of_kind<'a>(evidence: &'a Evidence, kind: FailureKind) -> Vec<Symptom<'a>> {
     symptoms
 }
 
-/// Divides the count of one pod among its servers, in proportion to their events. The sum is exact.
+/// Divides the count of one pod among its servers, by their counters or else in proportion to their events. The sum is exact.
 pub(super) fn divide<'a>(
     evidence: &'a Evidence,
     blank: Symptom<'a>,
@@ -194,15 +196,23 @@ pub(super) fn divide<'a>(
         }];
     }
     let mut symptoms = by_server(evidence, &blank, &events.iter().copied().collect());
-    let share = |part: u128| (part * u128::from(counted) / u128::from(recorded)) as u64;
-    let mut before = 0;
     for symptom in &mut symptoms {
         let own = partly_counted
             .filter(|(event, _)| symptom.events.iter().any(|of| std::ptr::eq(*of, *event)));
-        let until = before + u128::from(symptom.failed - own.map_or(0, |(_, uncounted)| uncounted));
-        symptom.failed = share(until) - share(before);
+        symptom.failed -= own.map_or(0, |(_, uncounted)| uncounted);
         symptom.is_sampled = is_sampled;
-        before = until;
+    }
+    let has_other_servers = is_sampled && use_counters(evidence, &blank, &mut symptoms);
+    let rest = counted.saturating_sub(sum(symptoms.iter().map(|of| of.failed)));
+    if has_other_servers && rest > 0 {
+        symptoms.push(Symptom {
+            failed: rest,
+            is_sampled,
+            is_of_other_servers: true,
+            ..blank
+        });
+    } else {
+        scale(symptoms.iter_mut().collect(), counted);
     }
     symptoms
 }
@@ -210,13 +220,16 @@ pub(super) fn divide<'a>(
 /// Notes whether the server of these connects answers nobody.
 pub(super) fn add_dead_endpoint<'a>(evidence: &'a Evidence, symptom: &mut Symptom<'a>) {
     let counters = &evidence.counters;
-    let Some(pod) = symptom.pod else {
+    let Some(pod) = symptom.pod.filter(|_| !symptom.is_of_other_servers) else {
         return;
     };
     if symptom.events.is_empty() {
         // The counters name dead endpoints even if all events are lost. The busiest is first.
         let dead = counters.figures(Some(pod)).map(|of| &of.dead_endpoints);
-        let mut dead = dead.into_iter().flatten().filter(|dead| dead.attempts > 0);
+        let mut dead = dead
+            .into_iter()
+            .flatten()
+            .filter(|dead| is_most(dead.attempts, symptom.failed));
         symptom.called = dead.find_map(|dead| dead.destination.parse().ok());
         symptom.server = symptom.called;
     }

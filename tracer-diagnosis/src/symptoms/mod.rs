@@ -16,6 +16,7 @@ pub mod policies;
 mod remote;
 pub mod resent;
 pub mod route;
+mod sampled;
 mod server;
 pub mod symptom;
 mod without_events;

@@ -94,6 +94,8 @@ pub struct Symptom<'a> {
     pub episode: Option<&'a Episode>,
     /// True if `failed` is a share of that counter, because events are missing.
     pub is_sampled: bool,
+    /// True for the failed connects of `pod` that no event shows, if the counters show that it has called further servers.
+    pub is_of_other_servers: bool,
     /// The pod's attempts, if the server has answered nobody since its last failure.
     pub dead: Option<&'a DeadEndpoint>,
     /// When `pod` was created, if it is new and `dead` is set. The address may have been dead before.
@@ -147,6 +149,7 @@ impl<'a> Symptom<'a> {
             failed: 0,
             episode: None,
             is_sampled: false,
+            is_of_other_servers: false,
             repeated: 0,
             dead: None,
             dropped: None,

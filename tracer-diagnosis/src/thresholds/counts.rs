@@ -20,6 +20,8 @@ pub const ENOUGH_FOR_SHARE: u64 = 20;
 pub const SAMPLE: usize = 10;
 /// The standard deviations for a confidence of 95 %, with which two groups of calls are compared.
 pub const CONFIDENCE_Z: f64 = 1.96;
+/// If a pod fails in the same way at so many servers, that is one finding.
+pub const MANY_SERVERS: usize = 20;
 /// A client that fails at so many ports of one host looks for open ones. An application calls a few.
 pub const SCANNED_PORTS: usize = 20;
 /// The same for a client of which only dropped packets are known. A person tries fewer ports, and a scan that gets no answers

@@ -28,4 +28,7 @@ pub struct Calls {
     pub failed: u64,
     /// The part of `failed` that is in no finding.
     pub unexplained: u64,
+    /// True if there may have been more calls, because answers to lookups were sampled or lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sampled: bool,
 }

@@ -6,6 +6,7 @@ mod cases;
 mod cilium;
 mod commands;
 mod complaints;
+mod counts;
 mod decoys;
 mod each;
 mod flood;

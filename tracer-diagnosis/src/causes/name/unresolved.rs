@@ -138,7 +138,8 @@ fn of_fact<'a>(
         missing_name: Some(fact),
         past: fact.past.as_deref(),
         failed: fact.failed,
-        is_sampled: fact.is_incomplete,
+        // In a flood of names, the agent may lose answers without knowing whose they were.
+        is_sampled: fact.is_incomplete || fact.qname.is_empty(),
         period: Some(Period {
             first,
             last,

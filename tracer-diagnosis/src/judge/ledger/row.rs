@@ -38,6 +38,8 @@ pub struct Row {
     pub failed: u64,
     /// The part of `failed` that is in no finding.
     pub unexplained: u64,
+    /// True if there may have been more calls.
+    pub is_cut: bool,
     /// The lookups, or the connections and failed connects. A connection may carry many calls.
     pub(super) attempts: u64,
     /// The calls that were not served, and are in no column yet.

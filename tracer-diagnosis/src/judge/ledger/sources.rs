@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use tracer_common::ending::Ending;
+use tracer_common::{ending::Ending, tcp::Outcome};
 use tracer_model::{
     event::Signal,
     flow::Flow,
@@ -14,7 +14,7 @@ use super::row::{COUNTED_TWICE, Column, Peer, Row};
 use crate::corrections::fallback;
 use crate::evidence::{Events, Evidence, rows::worst};
 use crate::symptoms::{
-    Symptom,
+    Symptom, What,
     count::{Count, sum},
 };
 use crate::thresholds::is_most;
@@ -37,6 +37,8 @@ pub struct Sources<'a> {
     /// Set if the failed connects or lookups come from a counter, because the symptoms have only estimates: their number, and the
     /// column of those that no symptom of the row covers.
     pub(super) exact: Option<(u64, Option<Column>)>,
+    /// The failed connects that only the pod's counters have, by result.
+    pub(super) unlisted: Vec<(Outcome, u64)>,
 }
 
 impl<'a> Sources<'a> {
@@ -68,6 +70,21 @@ impl<'a> Sources<'a> {
         sum(self.connects.iter().map(|of| of.all_failed()))
     }
 
+    /// The connects that the counters have with this result.
+    pub fn failed_connects_with(&self, result: Outcome) -> u64 {
+        let listed = self
+            .connects
+            .iter()
+            .filter_map(|of| of.failed.get(result.name()));
+        let unlisted = self.unlisted.iter().filter(|(own, _)| *own == result);
+        sum(listed.copied().chain(unlisted.map(|(_, count)| *count)))
+    }
+
+    /// True if the row counts the lookups of applications, because some got no address. Other rows of DNS servers count queries.
+    pub fn counts_lookups(&self) -> bool {
+        self.symptoms().any(|of| of.what == What::Unresolved)
+    }
+
     /// The connects that wait, and are in no symptom yet.
     fn waiting_connects(&self) -> u64 {
         let waiting = sum(self.connects.iter().map(|of| of.waiting));
@@ -75,19 +92,34 @@ impl<'a> Sources<'a> {
     }
 
     /// The row before any call is booked.
-    fn totals(&self, evidence: &Evidence) -> Row {
-        let (successes, failures) = self.counted;
+    fn totals(&self, evidence: &Evidence, pod: &str, peer: Peer) -> Row {
+        let (answered, failures) = self.counted;
+        let unresolved = || self.symptoms().filter(|of| of.what == What::Unresolved);
+        let (successes, is_cut) = match peer {
+            // The kernel counts each query of a search, and takes "no such name" for an answer.
+            Peer::Dns(server) if self.counts_lookups() => {
+                let (found, is_sampled) = evidence.lookups.with_address(pod, server);
+                let most = answered.saturating_sub(sum(unresolved().map(|of| of.failed)));
+                let is_cut = is_sampled && found < most || unresolved().any(|of| of.is_sampled);
+                (found.min(most), is_cut)
+            }
+            _ => (answered, false),
+        };
         let is_estimate = |symptom: &&Symptom| self.exact.is_some() && symptom.is_call();
         let exact = self.exact.map_or(0, |(failed, _)| failed);
         let hanging = self.symptoms().filter(is_estimate).map(hanging_connects);
         let unserved = sum([failures, exact, sum(hanging), self.waiting_connects()]);
         let symptoms: Vec<_> = self.symptoms().filter(|of| !is_estimate(of)).collect();
-        Count::of(evidence, &self.flows, &symptoms, (successes, unserved)).into()
+        let count = Count::of(evidence, &self.flows, &symptoms, (successes, unserved));
+        Row {
+            is_cut,
+            ..count.into()
+        }
     }
 
     /// The row with all calls booked that a finding, a correction or a declaration covers.
     pub(super) fn row(&self, evidence: &Evidence, pod: &str, peer: Peer) -> Row {
-        let (mut row, counters) = (self.totals(evidence), &evidence.counters);
+        let (mut row, counters) = (self.totals(evidence, pod, peer), &evidence.counters);
         let (mut covered, mut uncovered) = (Vec::new(), self.exact.map(|(failed, _)| failed));
         for (symptom, column) in &self.symptoms {
             let Some(column) = *column else { continue };

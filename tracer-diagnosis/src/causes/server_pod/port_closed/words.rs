@@ -191,6 +191,7 @@ fn general(case: &Case, closed: Closed) -> Description {
         "behind"
     };
     let at = match all_ports.first() {
+        _ if case.symptoms.iter().any(|of| of.is_of_other_servers) => case.servers(),
         _ if is_loopback || pod.is_none() && servers.len() == 1 => names(servers.iter().take(1)),
         Some(port) if all_ports.len() == 1 => format!("port {port} {of} {}", case.servers()),
         _ => format!("{} ports {of} {}", all_ports.len(), case.servers()),
