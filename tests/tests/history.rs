@@ -10,8 +10,9 @@ use tests::clock::{second_of, second_of_day};
 use tests::dns::{A, Client, Lookup};
 use tests::field::apps::Seen;
 use tests::field::{Host, replay_over};
+use tests::netns::Pod;
 use tests::process::{run, tracer};
-use tests::storm::{CLOSED, refused};
+use tests::storm::{CLOSED, details, refused};
 use tests::wait::ensure;
 use tests::{Agent, Family, Lab, eventually};
 
@@ -205,6 +206,42 @@ fn pods_that_share_a_fault_have_their_own_start_and_total() {
             });
         },
     );
+}
+
+/// The events of a flood are sampled, but its total is not.
+#[test]
+fn a_flood_has_the_count_of_its_client() {
+    const FLOOD: usize = 50_000;
+    let lab = Lab::new();
+    let (flooding, quiet) = (lab.pod("flooding", 1, 1), lab.pod("quiet", 2, 1));
+    let agent = Agent::start(&[]);
+    let call = |pod: &Pod, count| {
+        let ports = std::iter::repeat_n(CLOSED, count);
+        assert_eq!(
+            refused(pod, pod.hub(Family::V4), ports),
+            count as u64,
+            "the lab failed"
+        );
+    };
+    call(&flooding, FLOOD);
+    call(&quiet, 25);
+    call(&flooding, FLOOD);
+    for (pod, count) in [(&flooding, 2 * FLOOD as u64), (&quiet, 25)] {
+        let name = format!("(netns)/{}", pod.netns.name());
+        expect_totals(&agent, Some(&name), &[count]);
+        let text = why(&agent, &[&name, "--output=json"]);
+        let timeline: Value = serde_json::from_str(&text).expect("the timeline is JSON");
+        assert_eq!(
+            timeline["stories"][0]["totals"][0]["at_least"], false,
+            "{text}"
+        );
+    }
+    let [_, lost, suppressed] = details(&agent.metrics(), "tcp");
+    assert!(
+        lost + suppressed > 0,
+        "the flood was within the budget of events"
+    );
+    agent.stop_cleanly();
 }
 
 fn observations(agent: &Agent, query: &str) -> Vec<Value> {

@@ -512,19 +512,23 @@ impl Engine {
         self.whole_snapshot(report, Detail::ForVerdicts)
     }
 
-    fn whole_snapshot(&self, report: &NodeReport, detail: Detail) -> Snapshot {
-        // The programs of both hooks follow connections.
+    /// True if the table of calls has more than names. The programs of two hooks follow connections, and both must run.
+    pub fn counts_calls(&self) -> bool {
         let runs = |hook: Hook| {
             matches!(
                 self.agent.hooks[hook as usize].state,
                 State::Attached | State::Degraded
             )
         };
+        runs(Hook::Tcp) && runs(Hook::Dns)
+    }
+
+    fn whole_snapshot(&self, report: &NodeReport, detail: Detail) -> Snapshot {
         let mut snapshot = to_snapshot::snapshot(report, detail);
         snapshot.node_facts.onsets.clone_from(&lock(&self.onsets));
         snapshot.node_facts.traces = self.traces.recent();
         report.pauses.correct(&mut snapshot, &self.hub, self.port);
-        if runs(Hook::Tcp) && runs(Hook::Dns) {
+        if self.counts_calls() {
             let (flows, omitted) = lock(&self.flows).now();
             (snapshot.flows, snapshot.flows_omitted) = (flows.into(), omitted);
             snapshot.connects_by_server = lock(&self.flows).connects().into();

@@ -36,10 +36,6 @@ pub struct FindingHistory {
     /// stopped. They still continue the same finding if they return within five minutes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub open: Vec<Entry>,
-    /// Dropped or refused requests that were too few for a finding: a start and then an end for each server. They may
-    /// explain a finding of the client's node.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub witnesses: Vec<Entry>,
 }
 
 /// The evidence of a node during a fault. A timeline judges those of the same time together.

@@ -1,5 +1,6 @@
 //! A day of the calls between each workload of the node and each of its peers. Rows belong to workloads, so they outlive pods.
 
+mod failed;
 mod peer;
 mod row;
 mod saved;
@@ -11,12 +12,13 @@ use std::{collections::BTreeMap, hash::Hasher as _, time::SystemTime};
 use siphasher::sip::SipHasher13;
 use tracer_model::{
     flow::Side,
-    owner::{OwnerRef, workload_by_name},
-    past::{Counts, Past},
+    owner::{Owner, OwnerRef, workload_by_name},
+    past::{Counts, Past, Transport},
 };
 
 use self::row::Row;
 pub use self::{
+    failed::{Called, FailedCalls},
     peer::Peer,
     row::{Sum, Wait},
 };
@@ -38,6 +40,7 @@ pub struct Table {
     workloads: BTreeMap<Box<str>, Vec<Row>>,
     /// In seconds since 1970, as all times here.
     swept: u32,
+    failed: FailedCalls,
 }
 
 impl Default for Table {
@@ -48,6 +51,7 @@ impl Default for Table {
             key,
             workloads: BTreeMap::new(),
             swept: 0,
+            failed: FailedCalls::default(),
         }
     }
 }
@@ -62,8 +66,25 @@ fn seconds(time: SystemTime) -> u32 {
 }
 
 impl Table {
-    /// Adds calls of a pod (`NS/NAME`) that have just ended. `waited`: the seconds of a wait that ended with them, or 0.
-    pub fn add(&mut self, pod: &str, peer: Peer, (calls, waited): (Counts, f64), now: SystemTime) {
+    /// Adds calls of a pod that have just ended, each with the seconds of a wait that ended with them, or 0.
+    pub fn book(&mut self, pod: &Owner, called: Called, calls: (Counts, f64), now: SystemTime) {
+        let name = pod.to_string();
+        let peer = match &called {
+            Called::Connects(at) => Peer::server(Transport::Tcp, *at),
+            Called::Row(peer) => *peer,
+            Called::Name(asked) => self.name(&name, asked),
+        };
+        self.failed.add(pod, called, calls.0.failed);
+        self.add(&name, peer, calls, now);
+    }
+
+    /// The failed calls that were booked since the last time.
+    pub fn take_failed(&mut self) -> FailedCalls {
+        std::mem::take(&mut self.failed)
+    }
+
+    /// Adds calls to the row of a pod (`NS/NAME`).
+    fn add(&mut self, pod: &str, peer: Peer, (calls, waited): (Counts, f64), now: SystemTime) {
         if calls.all() == 0 {
             return;
         }

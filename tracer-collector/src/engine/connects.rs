@@ -21,7 +21,7 @@ use tracer_model::{
 };
 
 use crate::{
-    aggregate::past::{Peer, Table, Wait},
+    aggregate::past::{Called, Peer, Table, Wait},
     bpf::{address::address, maps::FlowMap},
     host::clock::monotonic,
     pods::{Identity, Resolver, When},
@@ -85,11 +85,13 @@ impl FailedConnects {
             }
             let failed = entry.failed().saturating_sub(entry.booked);
             if let Some(owner) = entry.owner.as_ref().filter(|_| failed > 0) {
-                let (peer, calls) = (
-                    Peer::server(Transport::Tcp, entry.called()),
-                    Counts::failed(failed),
+                let called = Called::Connects(entry.called());
+                past.book(
+                    owner,
+                    called,
+                    (Counts::failed(failed), 0.0),
+                    SystemTime::now(),
                 );
-                past.add(&owner.to_string(), peer, (calls, 0.0), SystemTime::now());
                 entry.booked += failed;
             }
             entry.seen == now

@@ -25,7 +25,7 @@ use tracer_model::{
 
 use super::{connects::FailedConnects, locks::lock, round_trip::RoundTrip};
 use crate::{
-    aggregate::past::{Peer, Table, Wait},
+    aggregate::past::{Called, Peer, Table, Wait},
     bpf::{address::address, maps::FlowMap},
     host::clock::monotonic,
     pods::{Identity, Resolver, When},
@@ -268,7 +268,7 @@ impl Flows {
             if let Some(key) = entry.key().filter(|_| entry.is_current()) {
                 let calls = entry.take_calls();
                 if calls.0.all() > 0 {
-                    past.add(&key.0.to_string(), peer(&key), calls, time);
+                    past.book(&key.0, Called::Row(peer(&key)), calls, time);
                 }
             }
             entry.seen == now

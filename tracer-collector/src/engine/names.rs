@@ -43,7 +43,7 @@ use self::{
 use super::{clues::Clues, locks::lock, memory::Memory};
 use crate::{
     aggregate::{
-        past::{Table, Wait},
+        past::{Called, Table, Wait},
         queries::Asker,
         searches::{Decided, DnsName, Miss, Searches},
     },
@@ -254,12 +254,8 @@ impl Worker {
     }
 
     fn add_to_past(&mut self, client: Key, name: &DnsName, lookups: Counts) {
-        let (pod, mut past) = (
-            self.clients.owner(client).to_string(),
-            lock(&self.parts.past),
-        );
-        let row = past.name(&pod, &name.to_string());
-        past.add(&pod, row, (lookups, 0.0), SystemTime::now());
+        let (pod, name) = (self.clients.owner(client), Called::Name(name.to_string()));
+        lock(&self.parts.past).book(&pod, name, (lookups, 0.0), SystemTime::now());
     }
 
     /// The address that a client asked, if a socket-level load balancer has sent its query to this backend.

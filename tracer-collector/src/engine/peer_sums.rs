@@ -28,7 +28,7 @@ use tracer_model::{
 
 use super::{flows::INTERVAL, locks::lock};
 use crate::{
-    aggregate::past::{Peer, Table, Wait},
+    aggregate::past::{Called, Peer, Table, Wait},
     bpf::{address::address, maps::PeerSumMap},
     pods::{Identity, Resolver, When},
 };
@@ -175,15 +175,17 @@ impl PeerSums {
                 *owner = resolver.resolve(&identity, When::at(now)).or(owner.take());
             }
             if let Some(owner) = owner.as_ref().filter(|_| *unbooked != Sums::default()) {
-                let row = new.entry((owner.to_string(), key.kind(), peer_of(key)));
+                // Owners with the same name are equal.
+                let uid = owner.uid().map(str::to_owned);
+                let row = new.entry((Arc::clone(owner), uid, key.kind(), peer_of(key)));
                 row.or_default().add(key.error(), &std::mem::take(unbooked));
             }
         }
         let mut past = lock(&self.past);
-        for ((pod, kind, at), row) in new {
-            past.add(
+        for ((pod, _, kind, at), row) in new {
+            past.book(
                 &pod,
-                peer(kind, at),
+                Called::Row(peer(kind, at)),
                 (row.calls(kind), 0.0),
                 SystemTime::now(),
             );

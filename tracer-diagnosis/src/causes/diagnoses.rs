@@ -11,11 +11,7 @@ use super::name::server_error;
 use crate::cause_id::CauseId;
 use crate::causes::explanation::Certainty;
 use crate::evidence::Evidence;
-use tracer_model::{
-    event::{DropReason, FailureKind},
-    fails::FEWEST_FAILED,
-    rule::Rule,
-};
+use tracer_model::{event::DropReason, fails::FEWEST_FAILED, rule::Rule};
 
 use super::explanation::{Blame, Explained, Explanation, PORT_CLOSED, UNKNOWN};
 use super::proposals::{Place, Proposed};
@@ -105,8 +101,6 @@ struct Own<'a> {
     all: Vec<Explained<'a>>,
     /// Places in `all`: of symptoms in which the pod is client or server, and under `None` those of no pod.
     by_pod: MultiIndex<Option<&'a str>, usize>,
-    /// By signal and cause.
-    counts: HashMap<(&'static str, &'static str), usize>,
 }
 
 /// The explained symptoms of a node, with an index by pod.
@@ -128,13 +122,7 @@ impl<'a> Diagnoses<'a> {
             cause.rivals.shrink_to_fit();
         }
         let mut by_pod = Vec::new();
-        let mut counts = HashMap::new();
         for (place, (symptom, _)) in all.iter().enumerate() {
-            if let Some(kind) = symptom.counted().filter(|_| !symptom.is_connecting()) {
-                *counts
-                    .entry((kind.signal().name(), kind.cause().name()))
-                    .or_default() += 1;
-            }
             by_pod.push((symptom.pod, place));
             if symptom.server_pod.is_some() && symptom.server_pod != symptom.pod {
                 by_pod.push((symptom.server_pod, place));
@@ -145,7 +133,6 @@ impl<'a> Diagnoses<'a> {
             own: Rc::new(Own {
                 all,
                 by_pod: MultiIndex::from_iter(by_pod),
-                counts,
             }),
             proposed: HashMap::new(),
         }
@@ -202,16 +189,6 @@ impl<'a> Diagnoses<'a> {
             place,
             fault: self.faults[place],
         }
-    }
-
-    /// How many symptoms the counter of this kind has, harmless ones included.
-    pub fn count(&self, kind: FailureKind) -> usize {
-        let (signal, cause) = (kind.signal().name(), kind.cause().name());
-        self.own
-            .counts
-            .get(&(signal, cause))
-            .copied()
-            .unwrap_or_default()
     }
 
     /// What the verdict on the node shows.

@@ -8,7 +8,6 @@ use tracer_model::{
 use super::node::explain_symptoms;
 use crate::causes::{
     diagnoses::{Diagnoses, LocalFault, Seen},
-    explanation::Explained,
     kubernetes::{BadState, Objects},
     lost, outside,
     proposals::Proposed,
@@ -87,12 +86,6 @@ pub fn explain<T>(evidence: &Evidence, then: impl FnOnce(&Diagnoses) -> T) -> T 
         let all = others.chain(errors.asked().cloned()).collect();
         then(&linked(evidence, Diagnoses::of(all)))
     })
-}
-
-/// Explains some symptoms of a node with only its own evidence.
-pub fn explain_some<'a>(evidence: &'a Evidence, symptoms: Vec<Symptom<'a>>) -> Vec<Explained<'a>> {
-    let node = alone(evidence);
-    explain_symptoms(node, symptoms, &Locator::of(&[node], None))
 }
 
 fn alone<'a>(evidence: &'a Evidence) -> Node<'a> {

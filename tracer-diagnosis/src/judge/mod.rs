@@ -8,7 +8,7 @@ mod question;
 mod rank;
 mod select;
 
-pub use self::diagnose::{explain, explain_some};
+pub use self::diagnose::explain;
 pub use self::question::Question;
 use self::{
     health::{Doubts, Health, Watched},

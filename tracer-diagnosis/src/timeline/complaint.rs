@@ -9,7 +9,7 @@ use tracer_model::{history::Ties, rule::Rule};
 use super::{
     story::Story,
     times::{date, minute},
-    totals::{CONNECTIONS_FAILED, CONNECTS_FAILED, LOOKUPS_FAILED},
+    totals::{CONNECTS_FAILED, LOOKUPS_FAILED, REQUESTS_FAILED},
 };
 use crate::calls::{
     to::To,
@@ -110,7 +110,7 @@ fn has_kind(story: &Story, kind: Kind) -> bool {
         Kind::NoAddress | Kind::DnsFailure => has(LOOKUPS_FAILED) || has_rule(Rule::NameUnresolved),
         Kind::Reset | Kind::Closed | Kind::CutOff | Kind::Tls | Kind::Login => {
             has_rule(Rule::ConnectionsReset)
-                || has(CONNECTIONS_FAILED) && !has_rule(Rule::ConnectionsUnanswered)
+                || has(REQUESTS_FAILED) && !has_rule(Rule::ConnectionsUnanswered)
         }
         Kind::Refused | Kind::Unreachable | Kind::NotPermitted | Kind::NoLocalPort => {
             has(CONNECTS_FAILED)
@@ -142,5 +142,5 @@ fn has_peer(story: &Story, to: &To) -> bool {
                 .any(|at| to.has_address(at.ip()) && to.has_port([at.port()].into_iter()))
     };
     let mut names = story.steps.iter().filter_map(|of| of.entry.missing_name());
-    story.ties.iter().any(is_tied) || names.any(|name| to.has_name(name))
+    story.ties.iter().copied().any(is_tied) || names.any(|name| to.has_name(name))
 }

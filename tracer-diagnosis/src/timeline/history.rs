@@ -1,12 +1,14 @@
 //! The agent's history of findings, one finding after the other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
 use tracer_model::time::Time;
 
 use tracer_model::history::{Change, Entry, FindingHistory};
+
+use super::upgrade;
 
 /// What an agent knows about the past.
 #[derive(Debug)]
@@ -21,8 +23,6 @@ pub struct History {
     pub gaps: Vec<[SystemTime; 2]>,
     /// In the order of their first entries.
     pub findings: Vec<PastFinding>,
-    /// Dropped requests without a finding.
-    pub witnesses: Vec<PastFinding>,
     /// The pod that was asked for.
     pub pod: Option<String>,
     /// The answer.
@@ -86,11 +86,11 @@ impl History {
             None => format!("node {node}"),
         };
         let mut findings: Vec<PastFinding> = Vec::new();
+        let mut places = HashMap::new();
         for entry in &answer.entries {
             let entry = (time(entry.time)?, entry.clone());
-            let id = entry.1.finding;
-            let mut known = findings.iter_mut().rev();
-            if let Some(finding) = known.find(|one| one.entries[0].1.finding == id) {
+            let (id, next) = (entry.1.finding, findings.len());
+            if let Some(finding) = findings.get_mut(*places.entry(id).or_insert(next)) {
                 finding.entries.push(entry);
                 continue;
             }
@@ -108,6 +108,7 @@ impl History {
             finding
                 .entries
                 .sort_by_key(|(time, entry)| (entry.change == Change::Ended, *time));
+            upgrade::finding(finding);
         }
         let gaps = answer.gaps.iter();
         let gaps = gaps.map(|(start, end)| Ok([time(*start)?, time(*end)?]));
@@ -117,21 +118,8 @@ impl History {
         let times = entries.map(|(time, _)| *time + Duration::from_millis(1));
         let in_this_second = times.filter(|time| *time <= answered + Duration::from_secs(1));
         let now = in_this_second.fold(answered, SystemTime::max);
-        let witness = |pair: &[Entry]| {
-            let entries: Option<Vec<_>> = pair
-                .iter()
-                .map(|of| Some((of.time.known()?, of.clone())))
-                .collect();
-            Some(PastFinding {
-                start: pair[0].time.known(),
-                entries: entries?,
-                so_far: None,
-                chains: BTreeMap::new(),
-            })
-        };
         Ok(Self {
             subject,
-            witnesses: answer.witnesses.chunks(2).filter_map(witness).collect(),
             pod: pod.map(str::to_owned),
             now,
             since: time(answer.since)?,
@@ -168,12 +156,7 @@ impl History {
         let open = self
             .findings_within(range)
             .filter_map(|of| of.so_far.as_ref());
-        let witnesses = self.witnesses.iter().filter(|of| of.is_within(range));
         FindingHistory {
-            witnesses: witnesses
-                .flat_map(|of| &of.entries)
-                .map(|(_, entry)| entry.clone())
-                .collect(),
             open: open.map(|(_, entry)| entry.clone()).collect(),
             entries: entries
                 .into_iter()

@@ -1,20 +1,20 @@
 //! Finds the findings of one fault. Each node has judged alone, so one fault may be a dropped packet on one node, a timeout
 //! without a cause on another, and an unready Service on a third.
 //!
-//! Findings that a verdict of that time (`judged`) has in one chain belong together, and so do those with the key of one fault.
-//! `unjudged` links two findings by their calls, unless a verdict has both.
+//! Findings belong together if a verdict of that time (`judged`) has them in one chain, or if they have the key of one fault.
+//! Observations are removed sooner than findings. So without a verdict, two findings are also linked if they are about the same
+//! calls, or if the server of one is a failing caller of the other. Time alone links nothing.
 //!
 //! A finding joins at most one other. So one that fits two faults does not make one of them.
 
-mod unjudged;
-
-use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
-use tracer_model::history::{Change, Course, Entry, PodCourse, Severity, Ties};
+use tracer_model::history::{Change, Course, Entry, Severity, Ties};
+use tracer_model::owner::OwnerRef;
 
 use super::history::{PRESENT, PastFinding};
 use crate::evidence::hop::Hop;
@@ -27,12 +27,14 @@ const CANDIDATES: usize = 64;
 /// Most steps from a finding to its root.
 const DEPTH: usize = 32;
 
+/// For a finding that has neither an end nor a present state.
+static NO_COURSE: LazyLock<Course> = LazyLock::new(Course::default);
+
 /// A finding of one node.
-#[derive(Clone)]
 pub(super) struct Member<'a> {
     pub node: &'a str,
     pub finding: &'a PastFinding,
-    pub course: Cow<'a, Course>,
+    pub course: &'a Course,
     /// The entry that describes it best.
     pub best: &'a Entry,
     /// Its first entry.
@@ -41,10 +43,8 @@ pub(super) struct Member<'a> {
     pub last: SystemTime,
     /// The worst that it has had.
     pub severity: Severity,
-    /// True if only the times suggest that it follows from the root.
+    /// True if its server may fail only because of the root.
     pub is_effect: bool,
-    /// True if it is no finding, and only shows the cause of the others.
-    pub is_witness: bool,
 }
 
 impl<'a> Member<'a> {
@@ -52,7 +52,7 @@ impl<'a> Member<'a> {
         let (start, first) = &finding.entries[0];
         let entries = finding.entries.iter().map(|(_, entry)| entry);
         let course = finding.summary().and_then(|(_, of)| of.course.as_deref());
-        let course = course.map_or_else(|| Cow::Owned(of_older_agent(first)), Cow::Borrowed);
+        let course = course.unwrap_or(&NO_COURSE);
         let is_best = |of: &&Entry| of.cause == course.ties.cause && of.change != Change::Ended;
         Self {
             node,
@@ -62,12 +62,11 @@ impl<'a> Member<'a> {
             last: finding.end().unwrap_or(now).max(*start),
             severity: entries.map(|of| of.severity).max().unwrap_or_default(),
             is_effect: false,
-            is_witness: false,
             course,
         }
     }
 
-    pub fn ties(&self) -> &Ties {
+    pub const fn ties(&self) -> &'a Ties {
         &self.course.ties
     }
 
@@ -93,22 +92,6 @@ impl<'a> Member<'a> {
             .filter(|_| is_shared && self.finding.entries[0].1.pod_count > 0)?;
         self.failed()
             .checked_sub(Duration::from_millis(own.milliseconds))
-    }
-
-    /// True if its pods or Services were created anew after the other's failures.
-    fn succeeds(&self, other: &Self) -> bool {
-        let is_recreated = |(name, own): (&String, &PodCourse)| {
-            let earlier = other.course.pods.get(name).and_then(|of| of.uid.as_ref());
-            earlier
-                .zip(own.uid.as_ref())
-                .is_some_and(|(earlier, own)| earlier != own)
-        };
-        let is_next = (self.node, self.course.replaces) == (other.node, Some(other.best.finding));
-        let is_new = || {
-            self.course.replaces.is_some()
-                || !self.course.pods.is_empty() && self.course.pods.iter().all(is_recreated)
-        };
-        is_next || other.failed() <= self.start && is_new()
     }
 
     pub fn is_at(&self, hop: Hop) -> bool {
@@ -141,25 +124,70 @@ impl<'a> Member<'a> {
         )
     }
 
-    /// What another finding may look for.
-    fn keys(&self) -> impl Iterator<Item = Key<'_>> {
+    /// The named servers that may fail only because their own calls do. With `on_sick_node`, that is any server of calls
+    /// without a cause.
+    fn awaited(&self, on_sick_node: bool) -> impl Iterator<Item = &'a String> + use<'a> {
         let ties = self.ties();
-        let names = ties.pods.iter().chain(&ties.servers).chain(&ties.services);
-        (ties.endpoints.iter().copied().map(Key::Endpoint))
-            .chain(names.map(|of| Key::Name(of)))
-            .chain(ties.clients.iter().copied().map(Key::Client))
+        let lacks_cause = on_sick_node && ties.rank < Ties::EXPLAINED;
+        let others = ties.servers.iter().filter(move |_| lacks_cause);
+        let all = ties.waits_for.iter().chain(others);
+        all.filter(|pod| OwnerRef::of(pod).is_known())
     }
 
-    /// True unless one has the pods or Services that replaced those of the other.
-    fn may_join(&self, other: &Self) -> bool {
-        !self.succeeds(other) && !other.succeeds(self)
+    /// Where its calls go.
+    fn peers(&self) -> impl Iterator<Item = Key<'a>> + use<'a> {
+        let ties = self.ties();
+        let services = ties.services.iter().map(|name| Key::Service(name));
+        ties.endpoints
+            .iter()
+            .copied()
+            .map(Key::Endpoint)
+            .chain(services)
     }
 
-    /// How it follows from another finding, if no verdict shows that.
+    /// How it follows from another finding, if no verdict has both.
     fn link(&self, other: &Self) -> Option<Link> {
         let mut verdicts = self.finding.chains.keys();
-        let is_judged = verdicts.any(|of| other.finding.chains.contains_key(of));
-        (self.link_by_ties(other)).filter(|_| !is_judged && self.may_join(other))
+        if !self.is_during(other)
+            || verdicts.any(|verdict| other.finding.chains.contains_key(verdict))
+        {
+            return None;
+        }
+        let (own, others) = (self.ties(), other.ties());
+        let is_weaker = self.strength() < other.strength();
+        let same_client =
+            !own.pods.is_disjoint(&others.pods) || !own.clients.is_disjoint(&others.clients);
+        let same_endpoint = !own.endpoints.is_disjoint(&others.endpoints) && !self.exceeds(other);
+        // Before a backend is chosen, it does not matter which one it is.
+        let same_service = other.is_at(Hop::Service) && !own.services.is_disjoint(&others.services);
+        let is_at_server = other.is_at(Hop::ServerPod)
+            || self.node != other.node && !own.endpoints.is_disjoint(&others.witnessed);
+        if is_weaker && same_client && (same_endpoint || same_service) {
+            Some(Link::SameCalls)
+        } else if is_weaker
+            && own.rank < Ties::EXPLAINED
+            && (same_service || same_endpoint && is_at_server)
+        {
+            Some(Link::SameServer)
+        } else {
+            let follows = seconds_between(other.start, self.start) <= EFFECT_FOLLOWS
+                && other.severity > Severity::Info;
+            (follows
+                && self
+                    .awaited(other.severity == Severity::Critical)
+                    .any(|pod| others.pods.contains(pod)))
+            .then_some(Link::ServerWaits)
+        }
+    }
+
+    /// True if most of its clients and servers are not those of the other. A node that knows no cause may have put the
+    /// calls of two faults into one finding.
+    fn exceeds(&self, other: &Self) -> bool {
+        let (own, others) = (self.ties(), other.ties());
+        let clients = self.best.pod_count.min(own.clients.len() as u64);
+        clients > 1
+            && 2 * own.clients.intersection(&others.clients).count() as u64 <= clients
+            && 2 * own.endpoints.intersection(&others.endpoints).count() <= own.endpoints.len()
     }
 
     /// True if it has not begun before the other, nor long after the other's last failure.
@@ -170,30 +198,11 @@ impl<'a> Member<'a> {
     }
 }
 
-/// Older agents wrote no ties. Their findings are one fault if they have the same words.
-fn of_older_agent(first: &Entry) -> Course {
-    let words = if first.headline.is_empty() {
-        &first.sentence
-    } else {
-        &first.headline
-    };
-    Course {
-        ties: Ties {
-            cause: first.cause.clone(),
-            faults: [format!("{} {} {words}", first.rule, first.subject)].into(),
-            ..Ties::default()
-        },
-        ..Course::default()
-    }
-}
-
 /// How a finding follows from another, the weakest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Link {
     /// Both have the same cause and object.
     SameCause,
-    /// It lacks a cause, and its calls pass a node that drops packets. They are few or only slow, or a table is full.
-    SickNode,
     /// Its server is a failing client of the other.
     ServerWaits,
     /// It lacks a cause, and the other has one at its server.
@@ -210,11 +219,10 @@ enum Link {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Key<'a> {
-    Client(IpAddr),
     Endpoint(SocketAddr),
-    /// A pod or a Service.
-    Name(&'a str),
-    SickNode(&'a str),
+    Service(&'a str),
+    /// A pod whose own calls fail.
+    Caller(&'a str),
 }
 
 /// For each finding, the place of the one that it follows from.
@@ -239,10 +247,7 @@ impl Parents {
 }
 
 /// The findings of each fault: first the one with the cause, then the others by their start.
-pub(super) fn faults<'a>(
-    mut members: Vec<Member<'a>>,
-    witnesses: &[Member<'a>],
-) -> Vec<Vec<Member<'a>>> {
+pub(super) fn faults(mut members: Vec<Member<'_>>) -> Vec<Vec<Member<'_>>> {
     members.sort_by_key(|of| (of.start, of.node));
     let mut parents = Parents(vec![None; members.len()]);
     link_taken_over(&members, &mut parents);
@@ -253,28 +258,10 @@ pub(super) fn faults<'a>(
     for (place, mut member) in members.into_iter().enumerate() {
         member.is_effect = parents
             .way(place)
-            .any(|(_, link)| matches!(link, Link::Effect | Link::ServerWaits | Link::SickNode));
+            .any(|(_, link)| matches!(link, Link::Effect | Link::ServerWaits));
         let root = parents.root(place);
         let fault = faults.entry(root).or_default();
         fault.insert(if root == place { 0 } else { fault.len() }, member);
-    }
-    for fault in faults
-        .values_mut()
-        .filter(|of| of[0].ties().rank < Ties::EXPLAINED)
-    {
-        let fitting = witnesses
-            .iter()
-            .filter_map(|of| Some((fault[0].seen_by(of)?, of)));
-        if let Some((_, witness)) = fitting.max_by_key(|(seconds, _)| *seconds) {
-            fault.insert(
-                0,
-                Member {
-                    is_witness: true,
-                    start: fault[0].start,
-                    ..witness.clone()
-                },
-            );
-        }
     }
     faults.into_values().collect()
 }
@@ -286,7 +273,6 @@ fn link_taken_over(members: &[Member], parents: &mut Parents) {
         if let Some(number) = member.course.part_of
             && let Some(&other) = places.get(&(member.node, number))
             && member.is_during(&members[other])
-            && member.may_join(&members[other])
         {
             parents.set(place, other, Link::TakenOver);
         }
@@ -313,9 +299,7 @@ fn link_by_verdicts(members: &[Member], parents: &mut Parents) {
             };
             let same = findings.iter().map(|of| (*of, lead, Link::SameIncident));
             for (child, parent, link) in same.chain(root.map(|root| (lead, root, Link::Effect))) {
-                if members[child].may_join(&members[parent]) {
-                    parents.set(child, parent, link);
-                }
+                parents.set(child, parent, link);
             }
             if *number == 0 {
                 root = Some(lead);
@@ -327,19 +311,18 @@ fn link_by_verdicts(members: &[Member], parents: &mut Parents) {
 fn link_calls(members: &[Member], parents: &mut Parents) {
     let mut index: HashMap<Key, Vec<usize>> = HashMap::new();
     for (place, member) in members.iter().enumerate() {
-        let sick = (member.severity == Severity::Critical).then_some(Key::SickNode(member.node));
-        for key in member.keys().chain(sick) {
+        let callers = member.ties().pods.iter().map(|pod| Key::Caller(pod));
+        for key in member.peers().chain(callers) {
             index.entry(key).or_default().push(place);
         }
     }
     // The latest first, so that the first of a cycle is its root.
     for (place, member) in members.iter().enumerate().rev() {
-        let nodes = member
-            .ties()
-            .server_nodes
-            .iter()
-            .map(|of| Key::SickNode(of));
-        let lists = member.keys().chain(nodes).filter_map(|key| index.get(&key));
+        let servers = member.awaited(true).map(|pod| Key::Caller(pod));
+        let lists = member
+            .peers()
+            .chain(servers)
+            .filter_map(|key| index.get(&key));
         let mut candidates: Vec<usize> = lists
             .flat_map(|all| {
                 let end = all.partition_point(|at| {
@@ -368,9 +351,7 @@ fn link_causes(members: &[Member], parents: &mut Parents) {
     for (place, member) in members.iter().enumerate() {
         for key in &member.ties().faults {
             let other = latest.entry(key).or_insert(place);
-            if seconds_between(members[*other].last, member.start) <= EFFECT_FOLLOWS
-                && !member.succeeds(&members[*other])
-            {
+            if seconds_between(members[*other].last, member.start) <= EFFECT_FOLLOWS {
                 sets.join(*other, place);
             }
             if member.last > members[*other].last {

@@ -2,6 +2,7 @@
 //! the observations that the nodes have kept for the same time, and a finding gets its cause and its links from that verdict.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::rc::Rc;
 use std::time::SystemTime;
 
 use serde::Deserialize;
@@ -29,15 +30,19 @@ use crate::{Answer, Answers};
 /// A node, and the number of a finding in its history.
 type Id = (String, u64);
 
-/// The cause that a verdict gives a finding.
+/// Most keys of one cause that a finding gets. All get the same ones, so a few are enough to join them.
+const KEYS: usize = 20;
+
+/// The cause that a verdict gives a finding, and the causes that its node's observation gives without the other nodes.
+type Ruling = (Rc<Cause>, BTreeSet<&'static str>);
+
+/// The cause of a chain.
 struct Cause {
     /// As in the ties of a finding.
     rank: u8,
     family: CauseId,
     builds_on: &'static [CauseId],
     keys: BTreeSet<String>,
-    /// The causes that this node's observation gives without the other nodes.
-    weighed: BTreeSet<&'static str>,
     is_over: bool,
     /// True if a node had to leave out evidence.
     is_doubtful: bool,
@@ -50,7 +55,7 @@ struct Cause {
 
 /// Revises the findings in the histories. `answers`: the texts that the histories were read from.
 pub(super) fn revise(histories: &mut [(String, History)], answers: &[bundle::Answer]) {
-    let mut causes: HashMap<Id, Vec<Cause>> = HashMap::new();
+    let mut causes: HashMap<Id, Vec<Ruling>> = HashMap::new();
     let mut chains: HashMap<Id, BTreeMap<usize, InChain>> = HashMap::new();
     for (verdict, nodes) in by_time(answers).into_values().enumerate() {
         for (id, place, cause) in judge(&nodes) {
@@ -70,8 +75,9 @@ pub(super) fn revise(histories: &mut [(String, History)], answers: &[bundle::Ans
                 continue;
             };
             let all = causes.get(&id).into_iter().flatten();
-            let informed = all.filter(|of| of.knows_as_much_as(&course.ties));
-            if let Some(cause) = informed.max_by_key(|of| of.merit()) {
+            let informed =
+                all.filter(|(cause, weighed)| cause.knows_as_much_as(&course.ties, weighed));
+            if let Some((cause, _)) = informed.max_by_key(|(cause, _)| cause.merit()) {
                 cause.apply(&course.ties.cause.clone(), finding);
             }
         }
@@ -90,7 +96,7 @@ pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers
             if finding.is_over || finding.weight <= Weight::Noted {
                 continue;
             }
-            let cause = Cause::of(chain.root, &finding, BTreeSet::new(), false);
+            let cause = Cause::of(chain.root, &finding, false);
             let mut has_root = false;
             for (node, history) in &mut *histories {
                 for past in history
@@ -155,7 +161,7 @@ fn by_time<'a>(answers: &'a [bundle::Answer<'a>]) -> BTreeMap<String, Vec<Kept<'
 }
 
 /// The verdict on the observations of one time. Each finding has its place, and its cause unless it is an effect.
-fn judge(nodes: &[Kept]) -> Vec<(Id, InChain, Option<Cause>)> {
+fn judge(nodes: &[Kept]) -> Vec<(Id, InChain, Option<Ruling>)> {
     let read = |(answer, line): &Kept| {
         Some(Answer::new(
             answer.node.to_owned(),
@@ -180,23 +186,35 @@ fn judge(nodes: &[Kept]) -> Vec<(Id, InChain, Option<Cause>)> {
     let rulings = answers.judge(|cluster, question, judgement| {
         let outliers = cluster.connections.outliers();
         let context = Context::new(cluster, question, &outliers);
-        let chains = judgement.chains.iter().take(MOST_FINDINGS);
-        let findings: Vec<Finding> = chains.map(|of| finding(of, &context)).collect();
-        let local: Vec<Vec<&str>> = (judgement.local.iter())
-            .map(|node| node.all().map(|of| of.cause.id.name).collect())
+        let local = judgement.local.iter();
+        let local = local.map(|node| Vec::from_iter(node.all().map(|seen| seen.cause.id.name)));
+        let local: HashMap<&str, Vec<&str>> = cluster
+            .nodes
+            .iter()
+            .map(|node| node.name)
+            .zip(local)
             .collect();
+        // A chain may have all nodes, so each one is read only once.
+        let chains = judgement.chains.iter().take(MOST_FINDINGS).map(|chain| {
+            let mut weighed: HashMap<&str, BTreeSet<&str>> = HashMap::new();
+            for part in &chain.root.parts {
+                let own = part.fault.seen.iter();
+                let own = own.filter_map(|seen| local.get(part.node.name)?.get(seen.place));
+                weighed.entry(part.node.name).or_default().extend(own);
+            }
+            let cause = Rc::new(Cause::of(
+                chain.root,
+                &finding(chain, &context),
+                is_doubtful,
+            ));
+            (chain.weight() != Weight::Harmless).then_some((cause, weighed))
+        });
+        let chains: Vec<_> = chains.collect();
         let ruling = |(id, place): (Id, InChain)| {
-            let (chain, finding) = (&judgement.chains[place.chain], findings.get(place.chain)?);
-            let number = cluster
-                .nodes
-                .binary_search_by_key(&&*id.0, |of| of.name)
-                .ok()?;
-            let own = chain.root.parts.iter().filter(|of| of.node.name == id.0);
-            let weighed = (own.flat_map(|of| &of.fault.seen))
-                .filter_map(|of| local[number].get(of.place).copied());
-            let cause = (place.incident == 0)
-                .then(|| Cause::of(chain.root, finding, weighed.collect(), is_doubtful));
-            (chain.weight() != Weight::Harmless).then_some((id, place, cause))
+            let (cause, weighed) = chains.get(place.chain)?.as_ref()?;
+            let weighed = weighed.get(&*id.0).cloned().unwrap_or_default();
+            let ruling = (place.incident == 0).then(|| (Rc::clone(cause), weighed));
+            Some((id, place, ruling))
         };
         places(&judgement.chains).filter_map(ruling).collect()
     });
@@ -231,23 +249,16 @@ fn places(chains: &[Chain]) -> impl Iterator<Item = (Id, InChain)> + use<> {
 }
 
 impl Cause {
-    fn of(
-        root: &Incident,
-        finding: &Finding,
-        weighed: BTreeSet<&'static str>,
-        is_doubtful: bool,
-    ) -> Self {
+    fn of(root: &Incident, finding: &Finding, is_doubtful: bool) -> Self {
         let cause = root.lead().fault.cause();
         let causes = root.seen().map(|(_, of)| of.cause);
+        let causes = causes.filter(|of| of.family == cause.family);
+        let keys: BTreeSet<String> = causes.flat_map(Explanation::key_texts).collect();
         Self {
             rank: cause.rank(),
             family: cause.family,
             builds_on: cause.builds_on,
-            weighed,
-            keys: causes
-                .filter(|of| of.family == cause.family)
-                .flat_map(Explanation::key_texts)
-                .collect(),
+            keys: keys.into_iter().take(KEYS).collect(),
             is_over: finding.is_over,
             is_doubtful,
             pods: finding.pods.clone(),
@@ -319,8 +330,8 @@ impl Cause {
 
     /// False if the node has had better evidence for its own cause. An observation may be older than that evidence, or too
     /// small for it.
-    fn knows_as_much_as(&self, own: &Ties) -> bool {
-        let was_weighed = self.weighed.contains(&*own.cause);
+    fn knows_as_much_as(&self, own: &Ties, weighed: &BTreeSet<&str>) -> bool {
+        let was_weighed = weighed.contains(&*own.cause);
         let is_certain = was_weighed && self.rank == Ties::EXPLAINED;
         // Such as a wrong `targetPort`, where the verdict has seen only the closed port.
         let lacks_detail =

@@ -81,15 +81,12 @@ pub(super) fn end(story: &Story, now: SystemTime) -> String {
         let all = duration(own + story.lasted_before);
         format!("{all} ({} from this pod's first failure)", duration(own))
     };
-    let mut parts = match &story.older_ends[..] {
-        _ if !story.over => vec![format!("no end yet, after {lasted}")],
-        [only] if story.totals.is_empty() => vec![only.sentence.clone()],
-        _ => vec![format!("resolved: {}", story.headline)],
-    };
+    let mut parts = vec![match story.headline {
+        _ if !story.over => format!("no end yet, after {lasted}"),
+        "" => "resolved".to_owned(),
+        headline => format!("resolved: {headline}"),
+    }];
     parts.extend(story.totals.iter().map(totals::text));
-    if story.older_ends.len() > usize::from(story.over && story.totals.is_empty()) {
-        parts.push("the totals of older agents are in the timeline of each node".into());
-    }
     if story.over {
         parts.push(format!("it lasted {lasted}"));
     }

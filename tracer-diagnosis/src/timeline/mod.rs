@@ -18,3 +18,4 @@ mod tests;
 pub mod timelines;
 pub mod times;
 pub mod totals;
+mod upgrade;

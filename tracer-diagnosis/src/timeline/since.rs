@@ -34,7 +34,6 @@ fn stories(history: &History, range: [SystemTime; 2]) -> Vec<Story<'_>> {
     let members = findings.map(|of| Member::of(history.node(), of, history.now));
     story::all(
         members.collect(),
-        &[],
         &Scope::from_iter([Subject::All]),
         history.pod.as_deref(),
     )

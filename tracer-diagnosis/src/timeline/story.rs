@@ -68,12 +68,9 @@ pub(super) struct Story<'a> {
     /// The start, and then what is news after it. Not empty.
     #[serde(skip)]
     pub steps: Vec<Step<'a>>,
-    /// The ends that older agents wrote. Only their sentences have the totals.
-    #[serde(skip)]
-    pub older_ends: Vec<&'a Entry>,
     /// What its findings have called.
     #[serde(skip)]
-    pub ties: Vec<Ties>,
+    pub ties: Vec<&'a Ties>,
     /// How bad its findings are that go on.
     #[serde(skip)]
     pub severity_now: Option<Severity>,
@@ -113,11 +110,10 @@ fn end<S: Serializer>(time: &Option<SystemTime>, serializer: S) -> Result<S::Ok,
 /// The stories that a question is about, by their start. With a `pod`, they have only its start and its totals.
 pub(super) fn all<'a>(
     members: Vec<Member<'a>>,
-    witnesses: &[Member<'a>],
     scope: &Scope,
     pod: Option<&str>,
 ) -> Vec<Story<'a>> {
-    let faults = join::faults(members, witnesses).into_iter();
+    let faults = join::faults(members).into_iter();
     let mut stories: Vec<Story> = faults.filter_map(|of| Story::of(&of, scope, pod)).collect();
     stories.sort_by_key(|of| of.start);
     let mut free = 0;
@@ -138,7 +134,6 @@ impl<'a> Story<'a> {
     /// `None` if the question is about none of these findings. The first has the cause.
     fn of(members: &[Member<'a>], scope: &Scope, pod: Option<&str>) -> Option<Self> {
         let root = members.first()?;
-        let members = &members[usize::from(root.is_witness)..];
         // The client's node may not know the pod behind a Service.
         let is_server = root.ties().servers.iter().any(|of| scope.has_pod(of));
         let calls_it = |of: &Member| is_server && !of.is_effect && of.ties().servers.is_empty();
@@ -161,7 +156,6 @@ impl<'a> Story<'a> {
             .max();
         let over = severity_now.is_none();
         let steps = steps(root, &asked, start, scope);
-        let ends = asked.iter().filter_map(|of| Some(&of.finding.summary()?.1));
         let effect = |of: &Step| Effect {
             time: rfc3339(of.time),
             node: of.node.to_owned(),
@@ -213,12 +207,7 @@ impl<'a> Story<'a> {
                 .chain(&asked)
                 .filter(|of| !of.is_effect)
                 .find_map(|of| of.course.trace.clone()),
-            older_ends: ends.filter(|of| of.course.is_none()).collect(),
-            ties: [root]
-                .iter()
-                .chain(&asked)
-                .map(|of| of.ties().clone())
-                .collect(),
+            ties: [root].iter().chain(&asked).map(|of| of.ties()).collect(),
             steps,
             severity_now,
         })
@@ -284,43 +273,54 @@ fn is_shown(pod: &str, node: &str, scope: &Scope) -> bool {
         || !OwnerRef::of(pod).is_pod()
 }
 
+/// What has failed for the subject: its own calls, or else the calls to it.
 fn sum(members: &[&Member], scope: &Scope, pod: Option<&str>) -> Vec<Total> {
-    // In older agents, which did not count by pod, a finding that took over another also counted the window again.
-    let is_counted_again = |of: &Member| {
-        of.course.pods.is_empty()
-            && seconds_between(of.start, of.last) <= WINDOW
-            && of.course.part_of.is_some_and(|id| {
-                members
-                    .iter()
-                    .any(|other| (other.node, other.best.finding) == (of.node, id))
-            })
-    };
-    let counted = members.iter().filter(|of| !is_counted_again(of));
-    let counted = counted.flat_map(|of| &of.course.totals);
+    let counted = members.iter().flat_map(|member| &member.course.totals);
     let mut all = totals::sum(counted.clone().cloned());
-    let shown = counted.filter(|of| all.iter().any(|sum| sum.what == of.what));
-    // A server has no part of its own, and gets all that failed. A client that was not counted apart gets nothing.
-    let is_subject = |name: &String| scope.has_pod(name) || pod == Some(name);
-    let is_server = |of: &&Member| of.ties().servers.iter().any(is_subject);
-    let is_client = (pod.is_some() || scope.is_specific() && scope.service().is_none())
-        && !members.iter().any(is_server)
-        && shown.clone().any(|of| !of.pods.is_empty());
-    let own: Vec<Total> = shown
-        .filter_map(|of| totals::part(of, scope, pod))
-        .collect();
-    // The lookups of a DNS server are other calls than the queries that it gets.
-    let is_one_end = pod.is_some() && !own.is_empty();
-    if !own.is_empty() || is_client {
-        all = totals::sum(own.into_iter());
-    }
-    if !is_one_end {
-        all = totals::without_overlap(all);
+    if pod.is_some() || !scope.has_all_tenants() {
+        let shown = counted.filter(|total| all.iter().any(|sum| sum.what == total.what));
+        let own = totals::sum(shown.filter_map(|total| totals::part(total, scope, pod)));
+        all = if own.is_empty() {
+            served(members, scope, pod)
+        } else {
+            own
+        };
     }
     for total in &mut all {
         total
             .namespaces
             .retain(|name, _| scope.namespace().is_none_or(|own| own == name));
         (total.pods, total.earlier_pods) = <_>::default();
+    }
+    all
+}
+
+/// The calls to the subject. A finding does not count by server, so one that has other servers too is left out.
+fn served(members: &[&Member], scope: &Scope, pod: Option<&str>) -> Vec<Total> {
+    let is_subject = |name: &String| scope.has_pod(name) || pod == Some(name);
+    let is_its_service = |name: &String| {
+        scope.has_service(name) || scope.namespace().is_some() && scope.has_pod(name)
+    };
+    let names_it = |ties: &Ties| {
+        ties.servers.iter().any(is_subject) || ties.services.iter().any(is_its_service)
+    };
+    let is_server = members.iter().any(|member| names_it(member.ties()));
+    // The client's node may not know the pod behind a Service.
+    let calling = members.iter().filter(|member| {
+        names_it(member.ties())
+            || is_server && !member.is_effect && member.ties().servers.is_empty()
+    });
+    let (only, mixed): (Vec<&&Member>, Vec<_>) = calling.partition(|member| {
+        let Ties {
+            servers, services, ..
+        } = member.ties();
+        let has_only_its_services = !services.is_empty() && services.iter().all(is_its_service);
+        has_only_its_services
+            || servers.iter().all(is_subject) && (!servers.is_empty() || services.len() < 2)
+    });
+    let mut all = totals::sum(only.iter().flat_map(|member| member.course.totals.clone()));
+    for total in &mut all {
+        total.at_least |= !mixed.is_empty();
     }
     all
 }

@@ -240,19 +240,66 @@ fn a_namespace_sees_only_its_own_share_of_a_fault() {
     }
 }
 
+/// Neither the same time nor the same client or node shows that a sick node is the cause.
 #[test]
-fn calls_to_a_hidden_backend_join_its_drops_if_client_and_times_agree() {
-    for (start, client, stories) in [
-        (601, "10.1.0.9", 1),
-        (700, "10.1.0.9", 2),
-        (601, "10.1.0.8", 2),
+fn a_sick_node_has_only_the_findings_whose_server_fails_on_it() {
+    let mut full = found("n2", [600, 800], "neighbour-table-full", "shop/db", 1);
+    (full.entry["severity"], full.entry["rule"]) = ("critical".into(), "table-full".into());
+    let calls = |node, client, server| {
+        let found = found(node, [601, 800], "unknown", client, 2);
+        found
+            .tied("servers", &[server])
+            .tied("server_nodes", &["n2"])
+    };
+    for (other, stories) in [
+        (calls("n1", "shop/api", "shop/db"), 1),
+        (calls("n1", "shop/api", "bank/db"), 2),
+        (calls("n2", "shop/db", "infra/dns"), 2),
     ] {
-        let calls = found("n1", [start, 800], "unknown", "shop/api", 96);
-        let calls = calls
-            .tied("services", &["shop/db"])
-            .tied("clients", &[client]);
-        let drops = policy([600, 800], 1).tied("clients", &["10.1.0.9"]);
-        assert_eq!(causes(&[calls, drops]).len(), stories, "{start} {client}");
+        assert_eq!(causes(&[full.clone(), other]).len(), stories);
+    }
+}
+
+#[test]
+fn pods_without_a_name_link_nothing() {
+    let unnamed = "(unknown)/(unknown)";
+    let waiting = unready([630, 800]).tied("waits_for", &[unnamed]);
+    let other = found("n1", [625, 800], "port-closed", unnamed, 1);
+    assert_eq!(causes(&[other, waiting]).len(), 2);
+}
+
+#[test]
+fn a_server_gets_only_the_calls_to_it() {
+    let direct =
+        found("n1", [600, 800], "port-closed", "shop/api", 1).tied("servers", &["data/db"]);
+    let mixed = found("n3", [600, 800], "port-closed", "bank/api", 1)
+        .tied("servers", &["data/db", "bank/db"]);
+    let all = [direct, unready([630, 800]), mixed];
+    assert_eq!(total("all", &all), 30);
+    for about in ["pod=data/db", "namespace=data"] {
+        let total = &answer(about, &all)["stories"][0]["totals"][0];
+        assert_eq!(
+            (&total["count"], &total["at_least"]),
+            (&json!(10), &json!(true)),
+            "{about}"
+        );
+    }
+}
+
+#[test]
+fn the_totals_of_earlier_releases_are_read() {
+    let mut first = found("n1", [100, 200], "port-closed", "shop/api", 1);
+    first.entry["sentence"] = "resolved: it; at least 1,200 TCP connects failed".into();
+    first.course = Value::Null;
+    let mut later = found("n2", [600, 800], "reset-by-server", "shop/web", 2);
+    later.course["totals"][0]["what"] = "established connections failed".into();
+    let text = timeline("all", &[first, later]).page().text();
+    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    for total in [
+        "at least 1,200 TCP connects failed; it lasted 1 min 40 s",
+        "10 requests or connections failed",
+    ] {
+        assert!(text.contains(total), "{text}");
     }
 }
 
@@ -343,38 +390,6 @@ fn a_client_without_a_count_does_not_get_the_failures_of_others() {
 }
 
 #[test]
-fn a_pod_that_is_recreated_on_another_node_has_another_story() {
-    let of = |node, span, uid: &str| {
-        let mut found = found(node, span, "port-closed", "shop/web-0", 1);
-        found.course["pods"] = json!({"shop/web-0": {"uid": uid}});
-        found
-    };
-    for (uid, stories) in [("1", 1), ("2", 2)] {
-        assert_eq!(
-            causes(&[of("n1", [600, 700], "1"), of("n2", [705, 800], uid)]).len(),
-            stories
-        );
-    }
-}
-
-#[test]
-fn a_recreated_service_has_one_new_story_for_all_nodes() {
-    let mut all = Vec::new();
-    for (node, pod, late) in [("n1", "shop/a", 0), ("n2", "shop/b", 1)] {
-        let mut new = found(node, [705 + late, 800], "service-no-pods", pod, 1);
-        new.course["replaces"] = all.len().into();
-        all.extend([
-            found(node, [600 + late, 700], "service-no-pods", pod, 1),
-            new,
-        ]);
-    }
-    assert_eq!(
-        column(&answer("all", &all)["stories"], "nodes"),
-        vec![json!(["n1", "n2"]); 2]
-    );
-}
-
-#[test]
 fn an_observed_cause_rules_out_the_changes_that_other_nodes_have_guessed() {
     let changes = |kinds: &[&str]| -> Value {
         kinds
@@ -443,44 +458,17 @@ fn a_pod_that_is_named_late_does_not_shorten_the_fault() {
 #[test]
 fn a_lookup_is_listed_at_one_end_only() {
     const FAILED: &str = "lookups failed";
-    const CONNECTS: &str = "TCP connects failed";
     for at_server in ["DNS queries were unanswered", "datagrams were lost"] {
-        let more = format!("more {at_server}");
-        for (about, client, what, served, expected) in [
-            ("all", "shop/api", FAILED, 9, json!({FAILED: 10})),
-            ("all", "shop/api", FAILED, 10, json!({FAILED: 10})),
-            (
-                "all",
-                "shop/api",
-                FAILED,
-                50,
-                json!({FAILED: 10, &more: 40}),
-            ),
-            (
-                "all",
-                "shop/api",
-                CONNECTS,
-                9,
-                json!({CONNECTS: 10, at_server: 9}),
-            ),
-            ("pod=shop/api", "shop/api", FAILED, 50, json!({FAILED: 10})),
-            (
-                "pod=infra/dns",
-                "shop/api",
-                FAILED,
-                9,
-                json!({at_server: 9}),
-            ),
-            (
-                "pod=infra/dns",
-                "infra/dns",
-                FAILED,
-                9,
-                json!({FAILED: 10, at_server: 9}),
-            ),
+        // Far more queries show that the server has other clients too.
+        for (about, served, expected) in [
+            ("all", 20, json!({FAILED: 10})),
+            ("all", 500, json!({FAILED: 10, at_server: 500})),
+            ("pod=shop/api", 500, json!({FAILED: 10})),
+            ("pod=infra/dns", 20, json!({FAILED: 10})),
+            ("pod=infra/dns", 500, json!({at_server: 500})),
         ] {
             let ends = [
-                ("n1", client, what, 10),
+                ("n1", "shop/api", FAILED, 10),
                 ("n2", "infra/dns", at_server, served),
             ];
             let all = ends.map(|(node, pod, what, count)| {
@@ -495,7 +483,7 @@ fn a_lookup_is_listed_at_one_end_only() {
             let totals: Value = totals
                 .map(|of| (of["what"].as_str().unwrap(), of["count"].clone()))
                 .collect();
-            assert_eq!(totals, expected, "{about} {client} {served}");
+            assert_eq!(totals, expected, "{about} {served}");
         }
     }
 }

@@ -16,7 +16,7 @@ use tracer_model::{
 
 use super::{
     complaint::{Fitting, PastComplaint},
-    history::{History, PastFinding},
+    history::History,
     join::Member,
     judged, lines,
     page::Page,
@@ -147,20 +147,11 @@ impl Timelines {
 
     /// Each agent has sent only the findings of the range.
     fn stories(&self) -> Vec<Story<'_>> {
-        let members = |list: fn(&History) -> &[PastFinding]| -> Vec<Member> {
-            let all = self
-                .histories
-                .iter()
-                .flat_map(|(node, of)| list(of).iter().map(move |of| (node, of)));
-            all.map(|(node, of)| Member::of(node, of, self.range[1]))
-                .collect()
-        };
-        story::all(
-            members(|of| &of.findings),
-            &members(|of| &of.witnesses),
-            &self.scope,
-            self.pod.as_deref(),
-        )
+        let members = self.histories.iter().flat_map(|(node, history)| {
+            let findings = history.findings.iter();
+            findings.map(move |finding| Member::of(node, finding, self.range[1]))
+        });
+        story::all(members.collect(), &self.scope, self.pod.as_deref())
     }
 
     fn unknown(&self) -> Vec<String> {
@@ -286,10 +277,6 @@ fn entries<'a>(story: &Story<'a>, now: SystemTime) -> Vec<NodeEntry<'a>> {
     });
     let first = &story.steps[0];
     let end = story.end.map(|time| {
-        let mut figures = totals::figures(&story.totals, story.lasted(now));
-        if let ([only], []) = (&story.older_ends[..], &story.totals[..]) {
-            figures.clone_from(&only.figures);
-        }
         let counts = story.steps.iter().map(|of| of.entry.pod_count);
         let entry = Entry {
             change: Change::Ended,
@@ -304,7 +291,7 @@ fn entries<'a>(story: &Story<'a>, now: SystemTime) -> Vec<NodeEntry<'a>> {
                 .collect(),
             pod_count: counts.fold(story.pods.len() as u64, Ord::max),
             sentence: lines::end(story, now),
-            figures,
+            figures: totals::figures(&story.totals, story.lasted(now)),
             hit: String::new(),
             next: String::new(),
             ..first.entry.clone()

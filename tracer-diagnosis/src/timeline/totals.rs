@@ -12,24 +12,37 @@ pub type Words = (&'static str, &'static str);
 
 /// Counted at the client.
 pub const LOOKUPS_FAILED: Words = ("lookup failed", "lookups failed");
-/// Counted at the client, which may have repeated a lost query.
-pub const LOOKUPS_SLOW: Words = ("lookup was slow", "lookups were slow");
 /// Counted at the client.
 pub const CONNECTS_FAILED: Words = ("TCP connect failed", "TCP connects failed");
-/// Counted at the client.
-pub const CONNECTIONS_FAILED: Words = (
-    "established connection failed",
-    "established connections failed",
+/// Counted at the client, after the connect. A connection that fails without a request is one call.
+pub const REQUESTS_FAILED: Words = (
+    "request or connection failed",
+    "requests or connections failed",
 );
+/// Counted at the server.
+pub const SERVED_FAILED: Words = ("incoming call failed", "incoming calls failed");
 /// Counted at the server.
 pub const QUERIES_UNANSWERED: Words = ("DNS query was unanswered", "DNS queries were unanswered");
 /// Counted at the server's receive buffer.
 pub const DATAGRAMS_LOST: Words = ("datagram was lost", "datagrams were lost");
+/// Counted on any node.
+pub const PACKETS_DROPPED: Words = ("packet was dropped", "packets were dropped");
+
+/// True if the clients count the same failures as calls. `what`: the plural.
+pub fn is_indirect(what: &str) -> bool {
+    let all = [
+        SERVED_FAILED,
+        QUERIES_UNANSWERED,
+        DATAGRAMS_LOST,
+        PACKETS_DROPPED,
+    ];
+    all.iter().any(|words| words.1 == what)
+}
 
 /// Linux sends a SYN at most so often by default.
 const PACKETS_PER_CALL: u64 = 11;
 
-/// One total for each kind of failure. Packets are left out if their calls are counted.
+/// One total for each kind of failure. Indirect ones are left out if the clients have counted the calls.
 pub fn sum(totals: impl Iterator<Item = Total>) -> Vec<Total> {
     let mut sums: Vec<Total> = Vec::new();
     for total in totals.filter(|of| of.count > 0) {
@@ -51,34 +64,6 @@ pub fn sum(totals: impl Iterator<Item = Total>) -> Vec<Total> {
     sums
 }
 
-/// Lists each lookup once, at its client if that has counted it. Of a server's total, only the surplus remains, which comes
-/// from other clients. `sums` has one total for each kind.
-pub fn without_overlap(mut sums: Vec<Total>) -> Vec<Total> {
-    let of_clients = sums
-        .iter()
-        .filter(|of| [LOOKUPS_FAILED.1, LOOKUPS_SLOW.1].contains(&&*of.what));
-    let mut listed = of_clients.map(|of| of.count).fold(0, u64::saturating_add);
-    for (one, many) in [QUERIES_UNANSWERED, DATAGRAMS_LOST] {
-        let Some(place) = sums.iter().position(|of| of.what == many) else {
-            continue;
-        };
-        let count = sums[place].count;
-        if listed > 0 {
-            sums.remove(place);
-            sums.extend((count > listed).then(|| Total {
-                count: count - listed,
-                what: format!("more {many}"),
-                singular: format!("more {one}"),
-                // Some of the clients' lookups may not have reached the server.
-                at_least: true,
-                ..Total::default()
-            }));
-        }
-        listed = listed.max(count);
-    }
-    sums
-}
-
 /// The part of the namespace or the pods that are asked for. `None` if they have none.
 pub(super) fn part(total: &Total, scope: &Scope, pod: Option<&str>) -> Option<Total> {
     let (all, own): (_, Vec<(&String, &u64)>) = match (scope.namespace(), pod) {
@@ -87,9 +72,7 @@ pub(super) fn part(total: &Total, scope: &Scope, pod: Option<&str>) -> Option<To
             Vec::from_iter(total.namespaces.get_key_value(name)),
         ),
         (_, Some(name)) => (&total.pods, Vec::from_iter(total.pods.get_key_value(name))),
-        _ if !scope.is_specific() || scope.service().is_some() => return None,
-        // An older agent has not counted by pod.
-        _ if total.pods.is_empty() => return Some(total.clone()),
+        _ if scope.service().is_some() => return None,
         _ => (
             &total.pods,
             total

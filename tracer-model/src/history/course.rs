@@ -20,7 +20,7 @@ const ITEMS: usize = 20;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Course {
-    /// What has failed.
+    /// What has failed. Calls are those of the finding's rows in the table of calls.
     pub totals: Vec<Total>,
     /// What changed on its path shortly before it began.
     pub changed: Vec<PathChange>,
@@ -32,9 +32,6 @@ pub struct Course {
     pub part_of: Option<u64>,
     /// What it may have in common with other findings.
     pub ties: Ties,
-    /// The finding of the same node about the earlier pods or Services with the same names.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub replaces: Option<u64>,
     /// Up to 256 affected pods, by `NS/NAME`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub pods: BTreeMap<String, PodCourse>,
@@ -44,9 +41,6 @@ pub struct Course {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PodCourse {
-    /// Its uid, if it is known.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub uid: Option<String>,
     /// The time from its first failure to this entry.
     pub milliseconds: u64,
 }
@@ -63,10 +57,10 @@ pub struct Total {
     pub singular: String,
     /// True if not all could be counted.
     pub at_least: bool,
-    /// True for packets, and for the server's end of connections. Their clients count the same failures as calls.
+    /// True for packets, and for what a server counts. The clients count the same failures as calls.
     #[serde(skip_serializing_if = "Not::not")]
     pub indirect: bool,
-    /// The failures that had events, by the namespace of their pod.
+    /// The failures by the namespace of their pod, for up to 32 namespaces.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub namespaces: BTreeMap<String, u64>,
     /// The same by `NS/NAME`, for up to 256 pods. A story does not have it.

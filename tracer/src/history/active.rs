@@ -1,6 +1,5 @@
 //! A finding that lasts: what is known of it.
 
-mod counts;
 mod records;
 pub mod shown;
 
@@ -8,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::LazyLock,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
@@ -22,13 +21,11 @@ use tracer_model::{
 };
 
 use super::{
-    batches::Batch,
     clock::{Clock, Moment},
-    lineage::{Lineage, Predecessor},
     observed::Observed,
     overlap::{self, PreviousFinding},
     record::Record,
-    totals::{self, Count},
+    totals::Totals,
 };
 
 /// A finding is recorded this long after its first failure, with the figures of then. One second after the first failure
@@ -93,31 +90,16 @@ pub struct ActiveFinding {
     pub failed: Moment,
     /// All pods that were affected.
     pub pods: Vec<String>,
-    /// The first failure of each.
-    pod_starts: BTreeMap<String, Moment>,
-    /// The first event of those that have replaced another of its pods.
-    recreated: BTreeMap<String, SystemTime>,
-    /// Which pods and Services these are.
-    pub lineage: Lineage,
-    /// Those of this look, until the ledger has counted them.
-    #[serde(skip)]
-    pub batches: Vec<Batch>,
-    totals: Vec<Count>,
+    #[serde(rename = "counted")]
+    pub totals: Totals,
     #[serde(rename = "told")]
     recorded: Option<Recorded>,
-    /// When the count of attempts at a dead endpoint was read, and how many have failed since. The count is gone as soon as
-    /// the endpoint answers.
+    /// When it was last found as a dead endpoint. That ends as soon as the endpoint answers.
     #[serde(skip)]
-    read: Option<Moment>,
-    uncounted: u64,
-    /// For how long after that reading its calls may have failed unseen, because the next look came no sooner.
+    was_dead: Option<Moment>,
+    /// For how long after that its calls may have failed unseen, because the next look came no sooner.
     #[serde(skip)]
     pub unseen: Duration,
-    /// True once other findings have shared its counter. From then on, its events are counted.
-    counts_events: bool,
-    /// Failures until then are in `totals`.
-    #[serde(skip)]
-    counted_until: Option<SystemTime>,
     /// The first failure that the present rule reports, if it was another rule before.
     #[serde(skip)]
     rule_changed: Option<Moment>,
@@ -164,13 +146,7 @@ impl Recorded {
 
 impl ActiveFinding {
     /// Of what a rule finds for the first time.
-    pub fn new(
-        id: u64,
-        now: Moment,
-        clock: &Clock,
-        of: Observed,
-        predecessor: Option<Predecessor>,
-    ) -> Self {
+    pub fn new(id: u64, now: Moment, clock: &Clock, of: Observed) -> Self {
         let first = of.first.and_then(|first| clock.moment(now, first));
         let mut open = Self {
             id,
@@ -181,23 +157,14 @@ impl ActiveFinding {
             noticed: now,
             ..Self::default()
         };
-        open.lineage.predecessor = predecessor;
         open.see(now, clock, of);
         open
     }
 
     /// Begins with the failures of the window, although the same has failed before.
-    pub fn begin_in_window(&mut self, first: Option<Moment>, connects: u64) {
+    pub fn begin_in_window(&mut self, first: Option<Moment>) {
         self.onset = Some(self.started);
-        self.begin_at(first.unwrap_or(self.failed), connects);
-    }
-
-    /// Begins later than its counter did. Of the failures until now, only so many are its own.
-    pub fn begin_at(&mut self, start: Moment, failures: u64) {
-        self.started = start;
-        for count in self.totals.iter_mut().filter(|of| of.counter.is_some()) {
-            count.earlier = (count.before + count.now + self.uncounted).saturating_sub(failures);
-        }
+        self.started = first.unwrap_or(self.failed);
     }
 
     /// The start for verdicts.
@@ -207,11 +174,7 @@ impl ActiveFinding {
 
     /// The same for the calls of one pod. A recreated pod has a start of its own.
     pub fn onset_of(&self, pod: &str) -> Moment {
-        let own = self
-            .pod_starts
-            .get(pod)
-            .filter(|_| self.recreated.contains_key(pod));
-        own.copied().unwrap_or(self.onset())
+        self.totals.start_of_recreated(pod).unwrap_or(self.onset())
     }
 
     /// True if the last look has found the symptom at this place of `calls`.
@@ -226,7 +189,6 @@ impl ActiveFinding {
     pub fn continue_from(&mut self, earlier: &Self) {
         let is_shared = |of: &FailingCalls| of.server.is_some() && earlier.calls.contains(of);
         if self.pods == earlier.pods
-            && self.lineage.predecessor.is_none()
             && self.started.since(earlier.failed).as_secs_f64() <= LONGEST_FLAP
             && self.onset().is_after(earlier.onset())
             && self.calls.iter().any(is_shared)
@@ -251,12 +213,9 @@ impl ActiveFinding {
     /// Continues after an earlier agent has left it.
     pub fn resume(&mut self, now: Moment) {
         self.resumed = Some(now);
-        // The new agent counts from zero, but it goes on with the attempts at a dead endpoint.
-        if self.rule == Rule::DeadEndpoint {
-            return;
-        }
-        for count in &mut self.totals {
-            count.before += mem::take(&mut count.now);
+        // It was still failing when it was saved, and what failed after that was not counted.
+        if self.seen.since(self.failed) < JUST_NOW {
+            self.totals.mark_all_incomplete();
         }
     }
 
@@ -293,23 +252,18 @@ impl ActiveFinding {
     pub fn has_explained(&self, now: Moment, clock: &Clock, of: &Observed) -> bool {
         let last = of.last.and_then(|last| clock.moment(now, last));
         last.is_some_and(|last| {
-            last.since(self.read.unwrap_or(self.failed)) <= self.unseen.max(JUST_NOW)
+            last.since(self.was_dead.unwrap_or(self.failed)) <= self.unseen.max(JUST_NOW)
         }) && overlap::explains(&self.as_previous(), of)
     }
 
-    /// Adds the connects that failed after the attempts were last counted.
-    pub fn add_uncounted(&mut self, now: Moment, clock: &Clock, of: &Observed) {
+    /// Takes the last failures of what it [has explained](Self::has_explained).
+    pub fn see_last_failures(&mut self, now: Moment, clock: &Clock, of: &Observed) {
+        self.seen = now;
         if let Some(observed) = &mut self.observed {
             observed.is_over = of.is_over;
         }
-        let failed = of.times.iter().filter_map(|at| clock.moment(now, *at));
-        // Without a reading, the finding is counted by its events alone.
-        if let Some(read) = self.read {
-            let uncounted = failed.clone().filter(|at| at.is_after(read)).count();
-            self.uncounted = self.uncounted.max(uncounted as u64);
-        }
-        // A connect that failed just before the reading may be missing from it too.
-        self.failed = failed.fold(self.failed, Moment::max);
+        let last = of.last.and_then(|last| clock.moment(now, last));
+        self.failed = self.failed.max(last.unwrap_or(self.failed));
     }
 
     /// True if it is new, and its first record or its first Kubernetes Event may be due at the next look.
@@ -369,7 +323,11 @@ impl ActiveFinding {
                 self.pods.push(pod.clone());
             }
         }
-        self.count(now, clock, &mut of);
+        self.was_dead = (of.rule == Rule::DeadEndpoint).then_some(now);
+        // What failed while no agent ran was not counted.
+        if self.resumed.is_some_and(|at| self.failed.is_after(at)) {
+            self.totals.mark_all_incomplete();
+        }
         // Alerts wait for a metric that stays, so one better look does not count.
         if of.severity >= self.worst.0 || now.since(self.worst.1) >= *CALM {
             self.worst = (of.severity, now);
@@ -393,22 +351,12 @@ impl ActiveFinding {
 
     /// Another rule reports the same failures now.
     pub fn change_rule(&mut self, now: Moment, clock: &Clock, of: Observed) {
-        let says_more = overlap::says_more(&self.rule, &of.rule.into());
         if self.rule == Rule::TableFills && self.onset.is_none() {
             self.onset = of.first.and_then(|first| clock.moment(now, first));
         }
-        // The counter of an episode would count the attempts at the dead endpoint again.
-        self.counts_events |= self.rule == Rule::DeadEndpoint && of.rule != Rule::DeadEndpoint;
         self.rule = of.rule.into();
         self.subject.clone_from(&of.subject);
-        if (mem::replace(&mut self.pod, of.pod.clone()) != of.pod || says_more)
-            && let Some(total) = of.total.filter(|_| !self.counts_events)
-        {
-            // The figures of the node include those of the pod, and those of a cause include what failed before it was known.
-            let count = totals::update(&mut self.totals, total);
-            let all = (count.before).max(count.now);
-            count.before = all - count.now;
-        }
+        self.pod.clone_from(&of.pod);
         self.rule_changed = of
             .first_event
             .or(of.first)
@@ -416,7 +364,6 @@ impl ActiveFinding {
         // The earlier rule may have reported only the later failures.
         if let (Some(first), None) = (self.rule_changed, &self.recorded)
             && self.started.since(first) < PAUSE
-            && self.lineage.predecessor.is_none()
         {
             self.started = self.started.min(first);
         }
@@ -458,27 +405,22 @@ mod tests {
             "calls",
             "cause",
             "changed",
-            "counts_events",
+            "counted",
             "destination",
             "failed",
             "id",
-            "lineage",
             "looks",
             "noticed",
             "objects",
             "onset",
             "pod",
-            "pod_starts",
             "pods",
-            "recreated",
             "rule",
             "seen",
             "started",
             "subject",
             "ties",
             "told",
-            "totals",
-            "uncounted",
         ];
         assert_eq!(names, expected);
     }

@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 use tracer_collector::export::events::Follower;
 use tracer_diagnosis::evidence::{Failure, pool::Pool};
 
-use super::lineage::Uids;
-
 /// A connection attempt may go on for this long after its first packets were dropped.
 const BEFORE: Duration = Duration::from_secs(160);
 
@@ -39,18 +37,12 @@ impl Failures {
         new
     }
 
-    /// Oldest first. In a flood, some are missed, as by every reader. Notes the uids of their pods.
-    pub fn all(&self, uids: &mut Uids) -> Vec<Failure> {
+    /// Oldest first. In a flood, some are missed, as by every reader.
+    pub fn all(&self) -> Vec<Failure> {
         let mut events = self.events.again(self.window + BEFORE);
         let (mut failures, mut pool) = (Vec::new(), Pool::default());
         while !events.is_through() {
-            events.read(|event| {
-                let failure = pool.failure(event);
-                if let Some(uid) = event.pod.uid().filter(|_| !event.pod_replaced) {
-                    uids.note(&failure.pod, uid, failure.time);
-                }
-                failures.push(failure);
-            });
+            events.read(|event| failures.push(pool.failure(event)));
         }
         failures
     }
@@ -83,7 +75,7 @@ mod tests {
             }
             assert_eq!([start, start].map(|at| failures.update(at)), [6_000, 0]);
             assert!(failures.are_recent());
-            assert_eq!(failures.all(&mut Uids::default()).len(), held);
+            assert_eq!(failures.all().len(), held);
         }
     }
 }

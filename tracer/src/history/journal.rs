@@ -18,13 +18,13 @@ use tracer_model::{
 use super::{
     archive::Archive,
     clock::{Clock, Moment},
+    failed::Failed,
     labels, log,
     observed::Observed,
     record::Record,
     saved::{self, Head},
     store::SavedHistory,
     tracker::Tracker,
-    witnesses::Witnesses,
 };
 
 /// Gaps that are kept.
@@ -46,7 +46,6 @@ pub struct History {
 struct State {
     clock: Clock,
     tracker: Tracker,
-    witnesses: Witnesses,
     archive: Archive,
     /// When the first agent began to watch.
     began: Moment,
@@ -75,7 +74,6 @@ impl History {
                 tracker: Tracker::restore(head.last_finding, head.open, now),
                 archive,
                 began: head.began,
-                witnesses: head.witnesses,
                 gaps,
             },
             None => State {
@@ -83,7 +81,6 @@ impl History {
                 tracker: Tracker::new(now),
                 archive: Archive::default(),
                 began: now,
-                witnesses: Witnesses::default(),
                 gaps,
             },
         };
@@ -151,14 +148,13 @@ impl History {
 
     /// For the next agent. Leaves out what is older than `max_age`, except the findings that last.
     pub fn to_bytes(&self, max_age: Option<Duration>) -> Result<Vec<u8>> {
-        let (mut head, mut archive) = {
+        let (head, mut archive) = {
             let mut state = self.state();
             let (last_finding, open) = state.tracker.saved();
             let head = Head {
                 node: self.node.clone(),
                 written: state.clock.now(),
                 began: state.began,
-                witnesses: state.witnesses.clone(),
                 gaps: state.gaps.clone(),
                 last_finding,
                 open,
@@ -167,20 +163,16 @@ impl History {
             (head, state.archive.clone())
         };
         if let Some(max_age) = max_age {
-            let now = head.written;
-            let is_old = |at| now.since(at) > max_age;
-            archive.drop_old(is_old);
-            head.witnesses.drop_old(is_old);
+            archive.drop_old(|at| head.written.since(at) > max_age);
         }
         saved::to_bytes(head, &archive)
     }
 
-    /// Keeps the dropped requests that have no finding.
-    pub fn note_witnesses(&self, observed: &[Observed]) {
-        let State {
-            clock, witnesses, ..
-        } = &mut *self.state();
-        witnesses.update(clock.now(), clock, observed);
+    /// Takes new failures. The next update gives them to their findings.
+    pub fn add_failed(&self, failed: Vec<Failed>) {
+        let mut state = self.state();
+        let now = state.clock.now();
+        state.tracker.add_failed(now, failed);
     }
 
     /// Records what is new. True if there is a new entry.
@@ -229,9 +221,6 @@ impl History {
                     .map(|(from, to)| (state.clock.time(*from), state.clock.time(*to)))
                     .collect(),
                 entries: Vec::new(),
-                witnesses: state.witnesses.entries(&state.clock, |last| {
-                    pod.is_none() && since.is_none_or(|since| now.since(last) <= since)
-                }),
                 open: state.tracker.so_far().map(|of| state.dated(of)).collect(),
             };
             let affecting = pod.map_or_else(Vec::new, |pod| state.tracker.affecting(pod));

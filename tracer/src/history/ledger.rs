@@ -1,86 +1,106 @@
-//! Which finding has counted which failures. Each look reports the whole window again, and may give the same failures to
-//! another finding. They move there, so that no failure is in two totals.
+//! Gives each failure to the finding that has its row, so that none is in two totals. A failure may come before its finding,
+//! and a later look may give its row to another finding. So the ledger keeps the failures of the last window.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    time::Duration,
+};
 
 use super::{
     active::ActiveFinding,
-    batches::{Batch, COUNTER_RETURNS, Key},
     clock::Moment,
+    failed::Failed,
+    rows::{Claim, Peer},
 };
 
-/// An event that no look has reported for so long does not come again.
-const EVENT_RETURNS: Duration = Duration::from_mins(5);
-/// With more batches than the agent holds events, only the events of the last look are remembered.
-const MOST: usize = 10_000;
+/// The default window, and the time between two readings of the kernel's counters.
+const RECENT: Duration = Duration::from_secs(70);
+/// Most entries.
+pub const MOST: usize = 20_000;
 
-/// The batches that have been counted.
+/// The recent failures, oldest first.
 #[derive(Debug, Default)]
-pub struct Ledger(HashMap<Key, Counted>);
+pub struct Ledger {
+    entries: VecDeque<Entry>,
+    /// True if the limit has removed failures that no finding had.
+    has_lost: bool,
+}
 
-#[derive(Debug, Default)]
-struct Counted {
-    /// The size of the batch.
-    count: u64,
-    /// The finding that has it now.
-    finding: u64,
-    /// The part that stays with findings which have ended or were replaced.
-    settled: u64,
-    /// When it was last reported, as [`Moment::up`].
-    seen: u64,
+#[derive(Debug)]
+struct Entry {
+    at: Moment,
+    failed: Failed,
+    /// The number of the finding that has them.
+    finding: Option<u64>,
 }
 
 impl Ledger {
-    /// Counts the batches that the findings have got in this look.
-    pub fn count(&mut self, now: Moment, open: &mut [ActiveFinding]) {
-        let places: HashMap<u64, usize> = open.iter().map(|of| of.id).zip(0..).collect();
-        for place in 0..open.len() {
-            let predecessor = open[place].lineage.predecessor;
-            for batch in std::mem::take(&mut open[place].batches) {
-                let earlier = predecessor.filter(|of| batch.precedes(of.until));
-                let Some(&to) = earlier.map_or(Some(&place), |of| places.get(&of.finding)) else {
-                    continue;
-                };
-                let known = self.entry(&batch);
-                known.seen = now.up;
-                let mut had = known.count - known.settled;
-                if known.finding != open[to].id {
-                    let has_predecessor = predecessor.is_some_and(|of| of.finding == known.finding);
-                    let stays = earlier.is_some() || has_predecessor && batch.is_counter();
-                    match places.get(&known.finding).filter(|_| !stays) {
-                        Some(&from) => open[from].recount(&batch, had, 0),
-                        None => known.settled = known.count,
-                    }
-                    (known.finding, had) = (open[to].id, 0);
+    /// Adds new failures, and forgets the old ones.
+    pub fn add(&mut self, at: Moment, new: Vec<Failed>) {
+        self.entries.retain(|entry| at.since(entry.at) <= RECENT);
+        self.has_lost &= !self.entries.is_empty();
+        let finding = None;
+        self.entries.extend(new.into_iter().map(|failed| Entry {
+            at,
+            failed,
+            finding,
+        }));
+        let excess = self.entries.len().saturating_sub(MOST);
+        self.has_lost |= (self.entries.drain(..excess)).any(|entry| entry.finding.is_none());
+        self.entries.shrink_to(2 * self.entries.len());
+    }
+
+    /// Forgets the failures of a finding whose end is recorded with them.
+    pub fn settle(&mut self, finding: u64) {
+        self.entries.retain(|entry| entry.finding != Some(finding));
+    }
+
+    /// Counts the failures for the findings of a look. Each claim has the place of its finding in `open`.
+    pub fn count(&mut self, claims: &[(usize, Claim)], open: &mut [ActiveFinding]) {
+        let places: HashMap<u64, usize> = open.iter().map(|finding| finding.id).zip(0..).collect();
+        // Of two findings with the same row, the one that has failed last gets its new failures.
+        let mut claims: Vec<_> = claims.iter().collect();
+        claims.sort_by_key(|(_, claim)| (claim.row.peer == Peer::Others, claim.last));
+        let (mut by_row, mut by_pod, mut held) = (HashMap::new(), HashMap::new(), HashSet::new());
+        for (
+            place,
+            Claim {
+                row, is_incomplete, ..
+            },
+        ) in claims
+        {
+            by_row.insert(row, *place);
+            by_pod.insert((&*row.pod, row.words), (*place, row.peer == Peer::Others));
+            held.insert((row, *place));
+            if *is_incomplete || self.has_lost {
+                open[*place].totals.mark_incomplete(row.words);
+            }
+        }
+        self.has_lost = false;
+        for Entry {
+            at,
+            failed,
+            finding,
+        } in &mut self.entries
+        {
+            let row = &failed.row;
+            let from = finding.and_then(|number| places.get(&number).copied());
+            let to = match (from, by_row.get(row).copied()) {
+                (Some(from), to) => {
+                    to.filter(|to| !held.contains(&(row, from)) && !open[*to].started.is_after(*at))
                 }
-                known.count = batch.count.max(known.settled);
-                open[to].recount(&batch, had, known.count - known.settled);
+                (None, Some(to)) => Some(to),
+                // One of the two does not know the peer.
+                (None, None) => (by_pod.get(&(&*row.pod, row.words)))
+                    .filter(|(_, has_others)| *has_others || row.peer == Peer::Others)
+                    .map(|(to, _)| *to),
+            };
+            let Some(to) = to else { continue };
+            if let Some(from) = from {
+                open[from].totals.remove(failed);
             }
+            open[to].totals.add(failed);
+            *finding = Some(open[to].id);
         }
-    }
-
-    fn entry(&mut self, batch: &Batch) -> &mut Counted {
-        let open = batch.connection.filter(|key| self.0.contains_key(key));
-        self.0.entry(open.unwrap_or(batch.key)).or_default()
-    }
-
-    /// Frees the failures of a finding that is dropped without a record.
-    pub fn release(&mut self, finding: u64) {
-        for known in self.0.values_mut().filter(|of| of.finding == finding) {
-            known.count = known.settled;
-        }
-    }
-
-    /// Forgets what will not be reported again.
-    pub fn tidy(&mut self, now: Moment, has_findings: bool) {
-        let keeps_events = has_findings && self.0.len() <= MOST;
-        self.0.retain(|key, of| {
-            let age = Duration::from_millis(now.up.saturating_sub(of.seen));
-            match key {
-                Key::Counter(_) => age < COUNTER_RETURNS,
-                Key::Event(_) => age.is_zero() || keeps_events && age < EVENT_RETURNS,
-            }
-        });
-        self.0.shrink_to(2 * self.0.len());
     }
 }

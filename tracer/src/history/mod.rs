@@ -6,6 +6,8 @@
 //!           (what is wrong now)   (what changed)
 //! ```
 //!
+//! A finding counts nothing itself. It has `rows`, and the `ledger` gives it the calls that have `failed` in them.
+//!
 //! Each look also gives the metrics an `assessment`: which of the counted failures are harmless. And it gives the
 //! snapshot the start of each fault, so that verdicts and the timeline agree. During a fault, some looks also
 //! keep `observations`.
@@ -14,17 +16,15 @@ mod about;
 mod active;
 mod archive;
 mod assessment;
-mod batches;
 mod blamed;
 mod clock;
+mod failed;
 mod failures;
 mod file;
 mod journal;
 mod labels;
 mod ledger;
-mod lineage;
 mod log;
-mod names;
 mod observations;
 mod observed;
 mod observer;
@@ -32,6 +32,7 @@ mod overlap;
 mod pace;
 mod record;
 mod replay;
+mod rows;
 mod saved;
 mod schedule;
 mod store;
@@ -40,8 +41,8 @@ mod tests;
 mod ties;
 mod totals;
 mod tracker;
+mod upgrade;
 mod watcher;
-mod witnesses;
 
 pub use self::{
     file::delete,

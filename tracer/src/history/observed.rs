@@ -5,13 +5,12 @@ use std::{collections::BTreeSet, net::SocketAddr, time::SystemTime};
 use serde_json::{Map, Value};
 use tracer_diagnosis::notice::PodNotice;
 use tracer_model::{
-    event::FailureKind,
     facts::FailingCalls,
     history::{PathChange, Severity, Ties, TracedLoss},
     rule::Rule,
 };
 
-use super::{batches::Batch, lineage::Subjects};
+use super::rows::Claim;
 
 /// A finding as it is now.
 #[derive(Clone, Debug)]
@@ -42,8 +41,6 @@ pub struct Observed {
     pub pods: Vec<String>,
     /// The pod at which the calls fail, if it is one.
     pub blamed_pod: Option<String>,
-    /// The objects that may be recreated.
-    pub subjects: Subjects,
     /// The cause in a few words.
     pub headline: String,
     /// Who is hit most, and how often.
@@ -60,19 +57,13 @@ pub struct Observed {
     pub first: Option<SystemTime>,
     /// The last failure, if it is known.
     pub last: Option<SystemTime>,
-    /// What mainly fails, if the agent counts it.
-    pub kind: Option<FailureKind>,
-    /// How often that has failed since the first time, if a counter has these failures and no others.
-    pub total: Option<Total>,
-    /// When the counters were read.
-    pub read: Option<SystemTime>,
-    /// When it failed in the window, according to the events.
-    pub times: Vec<SystemTime>,
-    /// How often it failed in the window, according to the counters.
-    pub failed: u64,
-    /// The failures of all kinds in the window.
-    pub batches: Vec<Batch>,
-    /// The first event, if `first` or `total` is from a counter that also has the failures of an earlier fault.
+    /// True if `first` may be the start of an episode, which begins anew after a calm.
+    pub is_episode: bool,
+    /// The first event of its main kind in the window.
+    pub first_in_window: Option<SystemTime>,
+    /// Its rows.
+    pub claims: Vec<Claim>,
+    /// The first event, if `first` is from a counter that also has the failures of an earlier fault.
     pub first_event: Option<SystemTime>,
     /// True if the failures have stopped.
     pub is_over: bool,
@@ -99,13 +90,4 @@ pub struct DeadCalls {
     pub destination: String,
     /// `NS/NAME` of the pod behind it, or else of the Service.
     pub server: Option<String>,
-}
-
-/// A counter of failures.
-#[derive(Clone, Copy, Debug)]
-pub struct Total {
-    /// What fails.
-    pub kind: FailureKind,
-    /// How often.
-    pub failed: u64,
 }

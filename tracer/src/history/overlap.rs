@@ -95,16 +95,6 @@ pub fn absorbs(new: &Observed, earlier: &PreviousFinding) -> bool {
     (earlier.cause == new.cause || new.cause != UNKNOWN.name) && goes_on_as(earlier, new)
 }
 
-/// True if the same kind of calls fails in both.
-pub fn has_same_topic(earlier: &PreviousFinding, new: &Observed) -> bool {
-    let mut before = earlier
-        .rule
-        .known()
-        .into_iter()
-        .flat_map(|rule| topics(*rule));
-    before.any(|topic| topics(new.rule).contains(topic))
-}
-
 /// True if the same failures now have this other finding, because more is known of their cause.
 pub fn goes_on_as(earlier: &PreviousFinding, new: &Observed) -> bool {
     // Nothing is known of a rule that only another version has.

@@ -18,7 +18,10 @@ pub fn replay(snapshot: &Snapshot, events: &[Event]) -> Value {
     let evidence = &Evidence::of(snapshot, &failures);
     let (found, assessment) = explain(evidence, |diagnoses| {
         let assessment = assess(evidence, diagnoses, |address| address.to_string());
-        (Observer::default().observe(evidence, diagnoses), assessment)
+        (
+            Observer::default().observe(evidence, diagnoses).0,
+            assessment,
+        )
     });
     let (up, time) = (Duration::from_hours(24), evidence.counters.now);
     let mut clock = Clock::at(1, up, time);

@@ -8,12 +8,13 @@ use std::io::Read as _;
 use anyhow::{Context as _, Result, ensure};
 use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{
     active::ActiveFinding,
     archive::{Archive, BlockSize},
     clock::Moment,
-    witnesses::Witnesses,
+    upgrade,
 };
 
 /// Raised when a field changes its meaning.
@@ -39,8 +40,6 @@ pub struct Head {
     pub last_finding: u64,
     /// The findings that last.
     pub open: Vec<ActiveFinding>,
-    /// Dropped requests without a finding.
-    pub witnesses: Witnesses,
     /// When the last record that was dropped happened.
     pub dropped: Option<Moment>,
     /// The compressed records that follow.
@@ -67,7 +66,7 @@ pub fn of_bytes(bytes: &[u8]) -> Result<(Head, Archive)> {
     let mut text = Vec::new();
     let read = gzip.by_ref().take(HEAD).read_to_end(&mut text);
     read.context("it is no history")?;
-    let head: Head = serde_json::from_slice(&text).context("it is no history")?;
+    let head = head(&text).context("it is no history")?;
     ensure!(
         head.tracer_history == FORMAT,
         "it is of format {}, not {FORMAT}",
@@ -75,4 +74,11 @@ pub fn of_bytes(bytes: &[u8]) -> Result<(Head, Archive)> {
     );
     let archive = Archive::of_blocks(&head.blocks, gzip.into_inner(), head.dropped)?;
     Ok((head, archive))
+}
+
+fn head(text: &[u8]) -> serde_json::Result<Head> {
+    let mut head: Value = serde_json::from_slice(text)?;
+    let open = head.get_mut("open").and_then(Value::as_array_mut);
+    open.into_iter().flatten().try_for_each(upgrade::finding)?;
+    Head::deserialize(&head)
 }

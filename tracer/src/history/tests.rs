@@ -8,17 +8,17 @@ use std::{
 
 use flate2::{Compression, write::GzEncoder};
 use serde_json::Map;
-use tracer_common::tcp::Outcome;
 use tracer_diagnosis::{
     evidence::{Evidence, Failure},
     judge,
     judge::explain,
     recordings,
+    timeline::totals::{CONNECTS_FAILED, Words},
     verdict::finding::Weight,
 };
 use tracer_model::time::Time;
 use tracer_model::{
-    event::{FailureKind, Family, Signal},
+    event::Signal,
     history::{Change, Entry, Severity, Ties},
     rule::Rule,
     snapshot::Snapshot,
@@ -26,13 +26,13 @@ use tracer_model::{
 
 use super::{
     archive::Archive,
-    batches::{self, Batch},
     clock::Clock,
+    failed::Failed,
     journal::{History, in_order, of_pod},
-    lineage::Subjects,
-    observed::{Observed, Total},
+    observed::Observed,
     observer::Observer,
     record::Record,
+    rows::{Claim, Peer, Row},
     saved::{self, Head},
     store::SavedHistory,
     tracker::Tracker,
@@ -73,24 +73,19 @@ impl Node {
         day(self.second.saturating_add_signed(self.set))
     }
 
-    /// Looks once, and lets a second pass.
-    fn look(&mut self, mut observed: Vec<Observed>) {
-        for of in observed.iter_mut().filter(|of| of.batches.is_empty()) {
-            let Some(words) = of.kind.map(batches::words) else {
-                continue;
-            };
-            let events = of.times.iter().map(|&time| Failure {
-                time,
-                ..Failure::default()
-            });
-            for event in events {
-                of.batches.extend(
-                    of.pods
-                        .iter()
-                        .map(|pod| Batch::of(words, pod.as_str().into(), &event)),
-                );
-            }
-        }
+    /// Books failures in the table of calls.
+    fn book(&mut self, failed: Vec<Failed>) {
+        let up = Duration::from_secs(DAY + self.second);
+        let now = self.clock.read(up, self.now());
+        self.tracker.add_failed(now, failed);
+    }
+
+    /// Looks once, and lets a second pass. A finding that fails in this second has one more failure in each of its rows.
+    fn look(&mut self, observed: Vec<Observed>) {
+        let failing = observed.iter().filter(|of| of.last == Some(self.now()));
+        let claims = failing.flat_map(|of| &of.claims);
+        let new = claims.map(|claim| failed(claim.row.clone(), 1)).collect();
+        self.book(new);
         let up = Duration::from_secs(DAY + self.second);
         let now = self.clock.read(up, self.now());
         self.records
@@ -135,6 +130,34 @@ fn pods(count: usize) -> Vec<String> {
     (0..count).map(|n| format!("shop/cart-{n}")).collect()
 }
 
+fn row(pod: &str, words: Words, peer: Peer) -> Row {
+    let pod = pod.to_owned();
+    Row { pod, words, peer }
+}
+
+/// The connects of a pod to a port of one server.
+fn connects(pod: &str, port: u16) -> Row {
+    row(
+        pod,
+        CONNECTS_FAILED,
+        Peer::address(([10, 0, 0, 9], port).into(), false),
+    )
+}
+
+fn failed(row: Row, count: u64) -> Failed {
+    let uid = None;
+    Failed { row, uid, count }
+}
+
+fn claim(row: Row, first: u64) -> Claim {
+    Claim {
+        row,
+        first: Some(day(first)),
+        last: None,
+        is_incomplete: false,
+    }
+}
+
 /// What this rule finds, without anything known of it.
 fn observed(rule: Rule) -> Observed {
     Observed {
@@ -147,8 +170,7 @@ fn observed(rule: Rule) -> Observed {
         headline: String::new(),
         hit: String::new(),
         notices: Vec::new(),
-        kind: None,
-        failed: 0,
+        is_episode: false,
         subject: String::new(),
         pod: None,
         severity: Severity::default(),
@@ -160,12 +182,9 @@ fn observed(rule: Rule) -> Observed {
         figures: Map::new(),
         first: None,
         last: None,
-        total: None,
-        read: None,
-        times: Vec::new(),
-        batches: Vec::new(),
+        first_in_window: None,
+        claims: Vec::new(),
         blamed_pod: None,
-        subjects: Subjects::default(),
         first_event: None,
         is_over: false,
         calls: Vec::new(),
@@ -208,8 +227,9 @@ fn fills(share: f64) -> Observed {
     }
 }
 
-/// A full table that has refused so many since it was full.
-fn full(node: &Node, since: u64, refused: u64) -> Observed {
+/// A full table that refuses one entry each second.
+fn full(node: &Node, since: u64) -> Observed {
+    let words = ("new entry was refused", "new entries were refused");
     Observed {
         subject: "ipv4".into(),
         severity: Severity::Critical,
@@ -217,13 +237,10 @@ fn full(node: &Node, since: u64, refused: u64) -> Observed {
         pods: pods(37),
         sentence: "4.8 % fail".into(),
         headline: "IPv4 neighbour table full".into(),
-        kind: Some(FailureKind::TableFull(Family::Ipv4)),
+        is_episode: true,
         first: Some(day(since)),
         last: Some(node.now()),
-        total: Some(Total {
-            kind: FailureKind::TableFull(Family::Ipv4),
-            failed: refused,
-        }),
+        claims: vec![claim(row("", words, Peer::Others), since)],
         ..observed(Rule::TableFull)
     }
 }
@@ -247,26 +264,24 @@ fn table_that_fills_and_overflows_is_one_finding() {
     let mut node = Node::new();
     node.looks(780, |_| vec![fills(0.71)]);
     let since = node.second;
-    node.looks(4000, |node| {
-        vec![full(node, since, (node.second - since) / 5 + 1)]
-    });
+    node.looks(4000, |node| vec![full(node, since)]);
     node.looks(320, |_| Vec::new());
     insta::assert_snapshot!(node.story(), @"
     13:00:00 1 Started Warning table-fills 0: 71 %
     13:13:00 1 Changed Critical table-full 37: 4.8 % fail
-    14:19:39 1 Ended Critical table-full 37: resolved: IPv4 neighbour table full; 800 new entries were refused
+    14:19:39 1 Ended Critical table-full 37: resolved: IPv4 neighbour table full; 4,000 new entries were refused
     ");
 }
 
 #[test]
 fn a_table_that_stays_filled_does_not_hide_when_it_was_full() {
     let mut node = Node::new();
-    node.looks(100, |node| vec![full(node, 0, node.second + 1)]);
+    node.looks(100, |node| vec![full(node, 0)]);
     // The rule reports the refusals as long as they are in its window.
     node.looks(60, |node| {
         vec![Observed {
             last: Some(day(99)),
-            ..full(node, 0, 100)
+            ..full(node, 0)
         }]
     });
     node.looks(400, |_| vec![fills(0.75)]);
@@ -308,23 +323,11 @@ fn a_dead_endpoint_has_the_first_failure_and_all_of_them() {
         last: Some(day(last)),
         destination: address.parse().ok(),
         headline: format!("calls to {address} failing"),
-        times: (0..=last).map(day).collect(),
+        claims: vec![claim(connects(pod, 80), 0)],
         ..observed(Rule::ConnectsFail)
     };
     node.looks(8, |node| vec![general(node.second, node.second + 1)]);
-    // The counters were read a second before.
-    node.looks(20, |node| {
-        vec![Observed {
-            first: Some(day(0)),
-            total: Some(Total {
-                kind: FailureKind::Connect(Outcome::Timeout),
-                failed: node.second,
-            }),
-            read: Some(day(node.second - 1)),
-            times: (0..=node.second).map(day).collect(),
-            ..calls(address, pod, node)
-        }]
-    });
+    node.looks(20, |node| vec![attempts(node)]);
     // One more fails before the next look, and is in the window for a minute.
     node.looks(60, |_| vec![general(28, 29)]);
     node.looks(310, |_| Vec::new());
@@ -357,15 +360,11 @@ fn a_cause_that_is_known_soon_has_its_own_first_failure() {
     insta::assert_snapshot!(node.story(), @"13:00:00 1 Started Warning dead-endpoint 1: shop/a calls 10.0.0.9:80");
 }
 
-/// Attempts at a dead endpoint, of which so many had failed before this agent looked.
-fn attempts(node: &Node, before: u64) -> Observed {
+/// Attempts at an endpoint that has been dead from the start.
+fn attempts(node: &Node) -> Observed {
     Observed {
         first: Some(day(0)),
-        total: Some(Total {
-            kind: FailureKind::Connect(Outcome::Timeout),
-            failed: before + node.second,
-        }),
-        read: Some(node.now()),
+        claims: vec![claim(connects("shop/a", 80), 0)],
         ..calls("10.0.0.9:80", "shop/a", node)
     }
 }
@@ -377,8 +376,8 @@ fn finding_on_a_long_dead_endpoint_starts_with_the_new_calls() {
     node.second = 7200;
     node.looks(60, |node| {
         vec![Observed {
-            times: vec![node.now()],
-            ..attempts(node, 500)
+            first_in_window: Some(node.now()),
+            ..attempts(node)
         }]
     });
     node.looks(310, |_| Vec::new());
@@ -490,7 +489,7 @@ fn a_finding_that_changes_all_day_does_not_fill_the_history() {
 /// What a new observer finds.
 fn first_look(snapshot: &Snapshot, failures: &[Failure]) -> Vec<Observed> {
     let evidence = &Evidence::of(snapshot, Vec::from_iter(failures));
-    explain(evidence, |of| Observer::default().observe(evidence, of))
+    explain(evidence, |of| Observer::default().observe(evidence, of).0)
 }
 
 /// The history follows the same faults that `tracer why` shows.
@@ -537,9 +536,8 @@ fn refusals(node: &Node, pod: &str, cause: &'static str, object: &str, first: u6
         sentence: format!("{pod} is refused by {object}"),
         first: Some(day(first)),
         last: Some(node.now()),
-        kind: Some(FailureKind::Connect(Outcome::Refused)),
-        read: Some(node.now()),
-        times: (first..=node.second).map(day).collect(),
+        is_episode: true,
+        claims: vec![claim(connects(pod, 80), first)],
         ..observed(Rule::ConnectsFail)
     }
 }
@@ -548,14 +546,7 @@ fn refusals(node: &Node, pod: &str, cause: &'static str, object: &str, first: u6
 fn two_faults_with_the_same_symptom_have_their_own_entries_and_counts() {
     let mut node = Node::new();
     node.looks(20, |node| {
-        let total = Total {
-            kind: FailureKind::Connect(Outcome::Refused),
-            failed: node.second + 1,
-        };
-        vec![Observed {
-            total: Some(total),
-            ..refusals(node, "shop/a", "port-closed", "db", 0)
-        }]
+        vec![refusals(node, "shop/a", "port-closed", "db", 0)]
     });
     node.looks(20, |node| {
         vec![
@@ -570,81 +561,6 @@ fn two_faults_with_the_same_symptom_have_their_own_entries_and_counts() {
     13:00:39 1 Ended Warning connects-fail 1: resolved: port-closed of db; 40 TCP connects failed
     13:00:39 2 Ended Warning connects-fail 1: resolved: port-closed of api; 20 TCP connects failed
     ");
-}
-
-/// The fourth connect fails just before the counters are read, and the endpoint answers before they are read again.
-#[test]
-fn the_total_of_a_dead_endpoint_is_not_below_its_events() {
-    let mut node = Node::new();
-    node.second = 4;
-    node.looks(8, |node| {
-        vec![Observed {
-            rule: Rule::DeadEndpoint,
-            total: Some(Total {
-                kind: FailureKind::Connect(Outcome::Refused),
-                failed: 3,
-            }),
-            times: (0..4).map(day).collect(),
-            ..refusals(node, "shop/a", "deleted-pod", "db", 0)
-        }]
-    });
-    node.looks(310, |_| Vec::new());
-    assert!(
-        node.story().ends_with("4 TCP connects failed\n"),
-        "{}",
-        node.story()
-    );
-}
-
-/// The same, but the fourth connect's event arrives when the endpoint is no longer dead.
-#[test]
-fn a_dead_endpoint_ends_with_its_last_event() {
-    ends_with_its_last_event(false);
-}
-
-/// The same, if its first failures shared their counter with another finding.
-#[test]
-fn a_dead_endpoint_that_is_counted_by_events_ends_with_the_last() {
-    ends_with_its_last_event(true);
-}
-
-fn ends_with_its_last_event(has_shared_counter: bool) {
-    let mut node = Node::new();
-    node.second = 4;
-    let failures = |node: &Node, last: u64| Observed {
-        destination: "10.0.0.9:80".parse().ok(),
-        last: Some(day(last)),
-        times: [0, 1, 2, 11]
-            .map(day)
-            .into_iter()
-            .filter(|at| *at <= day(last))
-            .collect(),
-        ..refusals(node, "shop/a", "deleted-pod", "db", 0)
-    };
-    if has_shared_counter {
-        node.looks(1, |node| {
-            vec![Observed {
-                total: None,
-                ..failures(node, 1)
-            }]
-        });
-    }
-    node.looks(9, |node| {
-        vec![Observed {
-            rule: Rule::DeadEndpoint,
-            total: Some(Total {
-                kind: FailureKind::Connect(Outcome::Refused),
-                failed: 3,
-            }),
-            ..failures(node, 2)
-        }]
-    });
-    node.looks(30, |node| vec![failures(node, 11)]);
-    node.looks(310, |_| Vec::new());
-    let story = node.story();
-    let end = story.lines().last().unwrap();
-    assert!(end.starts_with("13:00:11 1 Ended"), "{story}");
-    assert!(end.ends_with("4 TCP connects failed"), "{story}");
 }
 
 #[test]
@@ -733,7 +649,7 @@ fn a_pod_has_no_causes_from_before_it_was_affected() {
 fn table_full_is_not_backdated_to_the_preceding_warning() {
     let mut node = Node::new();
     node.looks(3, |_| vec![fills(0.9)]);
-    node.looks(10, |node| vec![full(node, 3, 8)]);
+    node.looks(10, |node| vec![full(node, 3)]);
     assert_eq!(
         node.story(),
         "13:00:00 1 Started Warning table-fills 0: 90 %\n13:00:03 1 Changed Critical table-full 37: 4.8 % fail\n"

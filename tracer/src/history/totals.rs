@@ -1,123 +1,140 @@
-//! How often a finding has failed from its start to its end.
+//! What a finding has counted from its start on, in all and for each pod.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tracer_diagnosis::timeline::totals::Words;
-use tracer_model::{event::FailureKind, history};
+use tracer_diagnosis::timeline::totals::{Words, is_indirect};
+use tracer_model::history::{PodCourse, Total};
 
-use super::{
-    batches::{Batch, INDIRECT, words},
-    observed::Total,
-};
+use super::{clock::Moment, failed::Failed};
 
 /// Most namespaces that are counted apart.
 const NAMESPACES: usize = 32;
 /// The same for pods.
-pub const PODS: usize = 256;
+const PODS: usize = 256;
+/// Most uids that are remembered for one name.
+const UIDS: usize = 4;
 
-/// How often one kind of thing failed.
+/// See the module.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Count {
-    /// `lookup failed`, `lookups failed`.
-    pub words: (String, String),
-    /// In earlier episodes, or according to events.
-    pub before: u64,
-    /// In the present episode.
-    pub now: u64,
-    /// Of these, those before the finding began, and those that another finding has taken over.
-    pub earlier: u64,
-    /// True if it rests on events, of which some were missing.
-    pub is_lower_bound: bool,
-    /// How many events there were. A dead endpoint's counter is gone before its last failures are read.
-    pub events: u64,
-    /// Those by namespace.
-    namespaces: BTreeMap<String, u64>,
-    /// Those by pod.
-    pods: BTreeMap<String, u64>,
-    /// Of these, those of earlier pods with the same name.
-    earlier_pods: BTreeMap<String, u64>,
-    /// True if some events were missing.
-    lacks_events: bool,
-    /// The counter that `now` is from.
-    #[serde(skip)]
-    pub counter: Option<FailureKind>,
+pub struct Totals {
+    /// One for each kind of failure.
+    pub all: Vec<Total>,
+    /// By `NS/NAME`.
+    pub pods: BTreeMap<String, Pod>,
 }
 
-impl Count {
-    /// Replaces its part of a batch.
-    pub fn recount(&mut self, batch: &Batch, [had, has]: [u64; 2], is_of_earlier_pod: bool) {
-        self.lacks_events |= batch.is_sampled;
-        if had == has {
-            return;
+/// The pods that have had one name.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pod {
+    /// The latest comes last.
+    pub uids: Vec<String>,
+    /// The first failure of the latest.
+    pub first: Option<Moment>,
+}
+
+impl Totals {
+    fn total(&mut self, (singular, what): Words) -> &mut Total {
+        let place = self.all.iter().position(|total| total.what == what);
+        let place = place.unwrap_or_else(|| {
+            self.all.push(Total {
+                what: what.to_owned(),
+                singular: singular.to_owned(),
+                indirect: is_indirect(what),
+                ..Total::default()
+            });
+            self.all.len() - 1
+        });
+        &mut self.all[place]
+    }
+
+    fn pod(&mut self, name: &str) -> Option<&mut Pod> {
+        let fits = self.pods.len() < PODS || self.pods.contains_key(name);
+        (fits && !name.is_empty()).then(|| self.pods.entry(name.to_owned()).or_default())
+    }
+
+    pub fn add(&mut self, failed: &Failed) {
+        let name = &failed.row.pod;
+        if let Some((uid, pod)) = failed.uid.as_ref().zip(self.pod(name))
+            && !pod.uids.contains(uid)
+        {
+            pod.uids.push(uid.clone());
+            pod.uids.drain(..pod.uids.len().saturating_sub(UIDS));
+            if pod.uids.len() > 1 {
+                pod.first = None;
+                for total in &mut self.all {
+                    let so_far = total.pods.get(name).map(|count| (name.clone(), *count));
+                    total.earlier_pods.extend(so_far);
+                }
+            }
         }
-        self.events = (self.events + has).saturating_sub(had);
-        self.earlier += had.saturating_sub(has);
+        self.change(failed, u64::saturating_add);
+    }
+
+    /// Takes back what was added.
+    pub fn remove(&mut self, failed: &Failed) {
+        self.change(failed, u64::saturating_sub);
+    }
+
+    fn change(&mut self, Failed { row, uid, count }: &Failed, apply: fn(u64, u64) -> u64) {
+        let latest = self.pods.get(&row.pod).and_then(|pod| pod.uids.last());
+        let is_of_earlier_pod = uid
+            .as_ref()
+            .zip(latest)
+            .is_some_and(|(own, latest)| own != latest);
+        let total = self.total(row.words);
+        total.count = apply(total.count, *count);
+        let Some((namespace, _)) = row.pod.split_once('/') else {
+            return;
+        };
         let change = |counts: &mut BTreeMap<String, u64>, name: &str, most| {
-            let count = (counts.remove(name).unwrap_or_default() + has).saturating_sub(had);
+            let count = apply(counts.remove(name).unwrap_or_default(), *count);
             if count > 0 && counts.len() < most {
                 counts.insert(name.to_owned(), count);
             }
         };
-        let (namespace, _) = batch.pod.split_once('/').unwrap_or_default();
-        change(&mut self.namespaces, namespace, NAMESPACES);
-        change(&mut self.pods, &batch.pod, PODS);
-        if !self.pods.contains_key(&*batch.pod) {
-            self.earlier_pods.remove(&*batch.pod);
-        } else if is_of_earlier_pod {
-            change(&mut self.earlier_pods, &batch.pod, PODS);
+        change(&mut total.namespaces, namespace, NAMESPACES);
+        change(&mut total.pods, &row.pod, PODS);
+        if is_of_earlier_pod {
+            change(&mut total.earlier_pods, &row.pod, PODS);
         }
     }
 
-    /// Another pod has this name from now on.
-    pub fn replace_pod(&mut self, pod: &str) {
-        self.earlier_pods
-            .extend(self.pods.get(pod).map(|count| (pod.to_owned(), *count)));
+    /// Makes this total a lower bound.
+    pub fn mark_incomplete(&mut self, words: Words) {
+        self.total(words).at_least = true;
     }
 
-    /// The result. `uncounted`: connects that failed after their counter was last read.
-    pub fn total(&self, uncounted: u64) -> history::Total {
-        let is_connect = matches!(self.counter, Some(FailureKind::Connect(_)));
-        let counted = self.before + self.now + if is_connect { uncounted } else { 0 };
-        let counted = counted.saturating_sub(self.earlier);
-        history::Total {
-            count: counted.max(self.events),
-            what: self.words.1.clone(),
-            singular: self.words.0.clone(),
-            at_least: self.is_lower_bound || self.lacks_events && self.events > counted,
-            indirect: INDIRECT.iter().any(|words| words.1 == self.words.1),
-            namespaces: self.namespaces.clone(),
-            pods: self.pods.clone(),
-            earlier_pods: self.earlier_pods.clone(),
+    /// Makes all totals lower bounds.
+    pub fn mark_all_incomplete(&mut self) {
+        for total in &mut self.all {
+            total.at_least = true;
         }
     }
-}
 
-/// The count of this kind. It is added if there is none.
-pub fn of_kind(counts: &mut Vec<Count>, kind: FailureKind) -> &mut Count {
-    of_words(counts, words(kind))
-}
-
-/// The same by its words.
-pub fn of_words(counts: &mut Vec<Count>, (one, many): Words) -> &mut Count {
-    let place = counts.iter().position(|count| count.words.1 == many);
-    let place = place.unwrap_or_else(|| {
-        counts.push(Count {
-            words: (one.to_owned(), many.to_owned()),
-            ..Count::default()
-        });
-        counts.len() - 1
-    });
-    &mut counts[place]
-}
-
-/// Takes the present value of a counter, which may have begun anew.
-pub fn update(counts: &mut Vec<Count>, total: Total) -> &mut Count {
-    let count = of_kind(counts, total.kind);
-    if total.failed < count.now {
-        count.before += count.now;
+    /// Notes a failure of the latest pod with this name.
+    pub fn note_failure(&mut self, name: &str, at: Moment) {
+        if let Some(pod) = self
+            .pod(name)
+            .filter(|pod| pod.first.is_none_or(|first| first.is_after(at)))
+        {
+            pod.first = Some(at);
+        }
     }
-    (count.now, count.counter) = (total.failed, Some(total.kind));
-    count
+
+    /// The first failure of a pod that has replaced another with its name.
+    pub fn start_of_recreated(&self, name: &str) -> Option<Moment> {
+        self.pods.get(name).filter(|pod| pod.uids.len() > 1)?.first
+    }
+
+    /// For how long each pod has failed by this time.
+    pub fn courses(&self, last: Moment) -> BTreeMap<String, PodCourse> {
+        let course = |(name, pod): (&String, &Pod)| {
+            let milliseconds = last.since(pod.first?).as_millis() as u64;
+            Some((name.clone(), PodCourse { milliseconds }))
+        };
+        self.pods.iter().filter_map(course).collect()
+    }
 }

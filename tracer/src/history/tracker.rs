@@ -3,6 +3,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
+    mem,
     time::Duration,
 };
 
@@ -11,12 +12,13 @@ use tracer_model::{facts::Onset, rule::Rule};
 
 use super::{
     active::{ActiveFinding, JUST_NOW, OTHER, shown::Shown},
-    batches::first_since,
     clock::{Clock, Moment},
+    failed::Failed,
     ledger::Ledger,
     observed::Observed,
     overlap, pace,
     record::Record,
+    rows::Claim,
 };
 
 /// What is not counted as an episode is noticed within this time.
@@ -179,6 +181,11 @@ impl Tracker {
         self.open.is_empty()
     }
 
+    /// Takes new failures. The next update gives them to their findings.
+    pub fn add_failed(&mut self, now: Moment, failed: Vec<Failed>) {
+        self.ledger.add(now, failed);
+    }
+
     /// Takes what is wrong now. Returns what the history has to record.
     pub fn update(&mut self, now: Moment, clock: &Clock, observed: Vec<Observed>) -> Vec<Record> {
         let pause = self
@@ -189,27 +196,41 @@ impl Tracker {
         for open in &mut self.open {
             open.unseen = open.unseen.max(self.lately);
         }
-        let mut new = Vec::new();
-        for of in observed {
-            let mut open = self.open.iter_mut();
-            match open.find(|open| open.seen != now && open.is_same(&of) && open.may_include(&of)) {
-                Some(open) if open.has_explained(now, clock, &of) => new.push(of),
-                Some(open) if open.rule == of.rule => {
-                    open.subject.clone_from(&of.subject);
-                    open.see(now, clock, of);
-                }
-                Some(open) => open.change_rule(now, clock, of),
-                None => new.push(of),
+        let (mut new, mut claims) = (Vec::new(), Vec::new());
+        for mut of in observed {
+            let place = (self.open.iter()).position(|open| open.seen != now && open.is_same(&of));
+            let Some(place) = place.filter(|at| !self.open[*at].has_explained(now, clock, &of))
+            else {
+                new.push(of);
+                continue;
+            };
+            claims.extend(
+                mem::take(&mut of.claims)
+                    .into_iter()
+                    .map(|claim| (place, claim)),
+            );
+            let open = &mut self.open[place];
+            if open.rule == of.rule {
+                open.subject.clone_from(&of.subject);
+                open.see(now, clock, of);
+            } else {
+                open.change_rule(now, clock, of);
             }
         }
         let mut records = Vec::new();
-        for of in new {
-            self.add(now, clock, of, &mut records);
+        for mut of in new {
+            let own = mem::take(&mut of.claims);
+            let place = self.add(now, clock, of, &mut records);
+            claims.extend(own.into_iter().map(|claim| (place, claim)));
         }
-        self.ledger.count(now, &mut self.open);
+        self.ledger.count(&claims, &mut self.open);
+        for (place, Claim { row, first, .. }) in claims {
+            if let Some(first) = first.and_then(|first| clock.moment(now, first)) {
+                self.open[place].totals.note_failure(&row.pod, first);
+            }
+        }
         self.merge(now);
         for premature in self.open.extract_if(.., |open| open.was_premature(now)) {
-            self.ledger.release(premature.id);
             if let Some(quota) = premature
                 .observed
                 .and_then(|of| self.quotas.get_mut(&charged(&of)))
@@ -222,15 +243,12 @@ impl Tracker {
                 .iter_mut()
                 .filter_map(|open| open.next_record(now)),
         );
-        for ended in self
-            .open
-            .extract_if(.., |open| open.merged_into.is_some() || open.is_over(now))
-        {
-            if ended.last_record().is_none() {
-                self.ledger.release(ended.id);
+        let has_ended = |open: &mut ActiveFinding| open.merged_into.is_some() || open.is_over(now);
+        for ended in self.open.extract_if(.., has_ended) {
+            if ended.last_record().is_some() {
+                self.ledger.settle(ended.id);
             }
         }
-        self.ledger.tidy(now, !self.open.is_empty());
         self.quotas.retain(|_, quota| quota.renewed(now) < HOURLY);
         records
     }
@@ -242,9 +260,7 @@ impl Tracker {
         for open in gone {
             // What is really over has not failed for the whole window.
             if open.has_just_gone(now, self.lately) && now.since(open.failed) <= self.lately {
-                let absorbs = |now: &Observed| {
-                    overlap::absorbs(now, &open.as_previous()) && open.may_include(now)
-                };
+                let absorbs = |now: &Observed| overlap::absorbs(now, &open.as_previous());
                 let mut seen = seen.iter_mut();
                 if let Some(other) = seen.find(|other| other.observed.as_ref().is_some_and(absorbs))
                 {
@@ -254,46 +270,43 @@ impl Tracker {
         }
     }
 
-    fn add(&mut self, now: Moment, clock: &Clock, mut of: Observed, records: &mut Vec<Record>) {
-        if let Some(open) = self
-            .open
-            .iter_mut()
-            .find(|open| open.has_explained(now, clock, &of) && open.may_include(&of))
+    /// Returns the place of the finding that has these failures from now on.
+    fn add(
+        &mut self,
+        now: Moment,
+        clock: &Clock,
+        mut of: Observed,
+        records: &mut Vec<Record>,
+    ) -> usize {
+        if let Some(place) = (self.open.iter()).position(|open| open.has_explained(now, clock, &of))
         {
-            open.seen = now;
-            open.take_batches(now, clock, &mut of);
-            open.add_uncounted(now, clock, &of);
-            return;
+            self.open[place].see_last_failures(now, clock, &of);
+            return place;
         }
         // The same failures may have had other findings until now. They did not begin after those of the others had ended. A
         // rule finds those for a whole window after the last one.
         let first = of.first.and_then(|first| clock.moment(now, first));
         let first = first.unwrap_or(now);
-        let earlier = self.open.iter_mut().filter(|open| {
+        let earlier = self.open.iter_mut().enumerate().filter(|(_, open)| {
             open.has_just_gone(now, self.lately)
                 && first.since(open.failed) <= self.lately
-                && open.may_include(&of)
                 && overlap::goes_on_as(&open.as_previous(), &of)
         });
-        if let Some(open) = earlier.min_by_key(|open| open.started) {
+        if let Some((place, open)) = earlier.min_by_key(|(_, open)| open.started) {
             records.extend(open.record_warning(now));
             open.change_rule(now, clock, of);
-            return;
+            return place;
         }
         let whose = charged(&of);
         let is_other = |open: &ActiveFinding| {
             open.rule == of.rule && open.subject == OTHER && open.pod.as_deref() == Some(&*whose)
         };
-        if let Some(other) = self.open.iter_mut().find(|open| is_other(open)) {
-            if other.seen == now {
-                other.take_batches(now, clock, &mut of);
-            } else {
+        if let Some(place) = self.open.iter().position(is_other) {
+            if self.open[place].seen != now {
                 OTHER.clone_into(&mut of.subject);
-                // At each look, it may be that of another one.
-                (of.total, of.kind) = (None, None);
-                other.see(now, clock, of);
+                self.open[place].see(now, clock, of);
             }
-            return;
+            return place;
         }
         let quota = self.quotas.entry(whose.clone()).or_insert(Quota {
             left: HOURLY,
@@ -303,52 +316,38 @@ impl Tracker {
             left: quota.renewed(now),
             at: now,
         };
-        // An episode begins anew after five minutes. A dead endpoint may have been dead before.
-        let is_episode = of.kind.is_some() && of.rule != Rule::DeadEndpoint;
         if quota.left < 1.0 || self.open.len() >= OPEN {
             OTHER.clone_into(&mut of.subject);
-            (of.total, of.kind) = (None, None);
             of.pod = Some(whose);
         } else {
             quota.left -= 1.0;
         }
-        self.begin(now, clock, of, is_episode);
+        self.begin(now, clock, of);
+        self.open.len() - 1
     }
 
     /// Opens a finding.
-    fn begin(&mut self, now: Moment, clock: &Clock, mut of: Observed, is_episode: bool) {
-        let related =
-            self.open.iter().rev().filter(|open| {
-                open.is_same(&of) || overlap::has_same_topic(&open.as_previous(), &of)
-            });
-        let predecessor = related
-            .filter_map(|open| Some((open.precedes(&of)?, open.is_same(&of))))
-            .min_by_key(|(_, is_same)| !is_same)
-            .map(|(of, _)| of);
+    fn begin(&mut self, now: Moment, clock: &Clock, mut of: Observed) {
         let destination = of
             .destination
             .filter(|_| of.rule == Rule::DeadEndpoint)
             .map(|at| at.to_string());
-        // The counters have the failures of another finding too.
-        if predecessor.is_some()
-            || destination.is_some() && self.open.iter().any(|open| open.destination == destination)
-        {
-            let born = predecessor.map(|of| of.until);
-            of.first = first_since(&of.batches, born).or(of.last);
-            (of.total, of.first_event) = (None, None);
+        // The counter of the dead endpoint has the start of another finding.
+        if destination.is_some() && self.open.iter().any(|open| open.destination == destination) {
+            (of.first, of.first_event) = (of.first_in_window.or(of.last), None);
             of.changed.clear();
         }
         self.last += 1;
-        let connects = of.failed.max(of.times.len() as u64);
-        let in_window = of.times.iter().min().and_then(|at| clock.moment(now, *at));
-        let first_event = of.first_event.and_then(|at| clock.moment(now, at));
-        let mut open = ActiveFinding::new(self.last, now, clock, of, predecessor);
+        let [in_window, first_event] =
+            [of.first_in_window, of.first_event].map(|at| at.and_then(|at| clock.moment(now, at)));
+        let is_episode = of.is_episode;
+        let mut open = ActiveFinding::new(self.last, now, clock, of);
         // An address may have been dead for days, and be called once an hour. Each time is a finding.
         let is_first_look = self.began.is_some_and(|began| now.since(began) < NOTICED);
         if let Some(first) = first_event {
-            open.begin_at(first, connects);
+            open.started = first;
         } else if !is_episode && !is_first_look && now.since(open.started) > NOTICED {
-            open.begin_in_window(in_window, connects);
+            open.begin_in_window(in_window);
         }
         for earlier in &self.open {
             open.continue_from(earlier);

@@ -22,10 +22,11 @@ use tracer_model::facts::NameFacts;
 
 use super::{
     assessment::assess,
+    failed,
     failures::Failures,
     journal::History,
     observations::Observations,
-    observer::{self, Observer},
+    observer::Observer,
     pace::{self, Pace},
     schedule::{Failing, Schedule},
     store::{Store, Unsaved},
@@ -136,6 +137,11 @@ fn watch(
     let window = engine.report().agent.window;
     let mut failures = Failures::new(engine.follow(Some(window)), window);
     let mut observer = Observer::default();
+    let has_all_calls = engine.counts_calls();
+    let take_failed_calls = || {
+        let calls = engine.past().take_failed();
+        history.add_failed(failed::of_table(calls, has_all_calls));
+    };
     let mut schedule = Schedule::default();
     let mut pace = Pace::new(Instant::now());
     let (mut next, mut was_wrong) = (Instant::now() + INTERVAL, false);
@@ -162,6 +168,7 @@ fn watch(
             engine.last_news(),
         );
         store.note_look(history.now());
+        take_failed_calls();
         let begins_slot = !is_last && schedule.begins_slot(SystemTime::now());
         let is_wanted = waiting.is_some() || !was_wrong || history.is_settling();
         if !is_last && !begins_slot && !pace.is_due(start, window, is_wanted) {
@@ -179,11 +186,9 @@ fn watch(
         let mut failing = None;
         let (found, assessment) = if was_wrong {
             let snapshot = engine.snapshot_of(&report);
-            let failures = failures.all(&mut observer.uids);
-            let lookups = report.names.counts.by_owner.iter();
-            observer.names.lookups = lookups
-                .map(|(pod, count)| (pod.to_string(), *count))
-                .collect();
+            // A snapshot reads the counters again.
+            take_failed_calls();
+            let failures = failures.all();
             looked_at = failures.len();
             failing = begins_slot.then(|| Failing::of_drops(&failures));
             let evidence = &Evidence::of(&snapshot, &failures);
@@ -192,8 +197,8 @@ fn watch(
                 engine
                     .traces()
                     .suggest(lasting_targets(evidence, diagnoses));
-                let found = observer.observe(evidence, diagnoses);
-                history.note_witnesses(&observer::witnessed(evidence, &found));
+                let (found, failed) = observer.observe(evidence, diagnoses);
+                history.add_failed(failed);
                 (found, assessment)
             })
         } else {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tracer_model::{flow::Side, past::Transport};
 
 /// The other end of a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Peer {
     /// An address.

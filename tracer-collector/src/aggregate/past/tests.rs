@@ -7,8 +7,6 @@ use proptest::{
     test_runner::{RngAlgorithm, TestRng},
 };
 
-use tracer_model::past::Transport;
-
 use super::*;
 
 const POD: &str = "shop/cart-7d9f8b6c54-x2k4p";
@@ -234,4 +232,22 @@ fn a_file_that_is_damaged_or_of_another_node_is_refused() {
         let found = Table::of_bytes(bytes, node).unwrap_err().to_string();
         assert!(found.contains(error), "{found}");
     }
+}
+
+#[test]
+fn the_history_gets_each_failed_call_once_even_beyond_the_limit_of_rows() {
+    let mut table = Table::default();
+    for port in 1..=10_000 {
+        let called = Called::Connects(([10, 0, 0, 1], port).into());
+        table.book(&Owner::Kernel, called, (calls(1, 3), 0.0), at(0));
+    }
+    let rows = table.between(at(0), at(1));
+    assert_eq!(rows.map(|row| row.calls.counts.failed).sum::<u64>(), 30_000);
+    let taken = table.take_failed();
+    let own = &taken.0[&(Owner::Kernel.to_string(), None)];
+    assert_eq!(
+        (own.len(), own.values().sum::<u64>()),
+        (MOST_ROWS + 1, 30_000)
+    );
+    assert_eq!(table.take_failed(), FailedCalls::default());
 }

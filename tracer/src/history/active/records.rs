@@ -2,12 +2,12 @@
 
 use tracer_diagnosis::timeline::totals;
 use tracer_model::{
-    history::{Change, Course, Entry, PodCourse, Severity},
+    history::{Change, Course, Entry, Severity},
     rule::Rule,
     text::printable,
 };
 
-use super::{ActiveFinding, PAUSE, Recorded, SETTLE};
+use super::{ActiveFinding, OTHER, PAUSE, Recorded, SETTLE};
 use crate::history::{
     clock::Moment,
     overlap,
@@ -131,24 +131,18 @@ impl ActiveFinding {
             worst,
             ..
         } = self.recorded.as_ref()?;
-        let all = self.totals.iter().map(|of| of.total(self.uncounted));
-        let all = totals::sum(all);
-        // The course keeps both ends of a lookup, because a question may select either.
-        let shown = totals::without_overlap(all.clone());
+        let mut all = totals::sum(self.totals.all.iter().cloned());
+        // It stands for findings above a limit, and a look has only the worst of them.
+        for total in all.iter_mut().filter(|_| self.subject == OTHER) {
+            total.at_least = true;
+        }
         let mut parts = vec![match (&self.merged_into, change) {
             (Some((_, other)), _) => format!("{title}: now part of: {other}"),
             (None, Change::Ended) => format!("resolved: {title}"),
             (None, _) => format!("goes on: {title}"),
         }];
-        parts.extend(shown.iter().map(totals::text));
+        parts.extend(all.iter().map(totals::text));
         let (pods, more_pods) = named(&self.pods);
-        let of_pod = |(pod, first): (&String, &Moment)| {
-            let course = PodCourse {
-                uid: self.lineage.pods.get(pod).and_then(|of| of.uid.clone()),
-                milliseconds: self.failed.since(*first).as_millis() as u64,
-            };
-            (pod.clone(), course)
-        };
         Some(Record {
             at: self.failed,
             entry: Entry {
@@ -164,15 +158,14 @@ impl ActiveFinding {
                 pod_count: self.pods.len() as u64,
                 pods,
                 sentence: printable(&parts.join("; ")).into_owned(),
-                figures: totals::figures(&shown, self.failed.since(self.started)),
+                figures: totals::figures(&all, self.failed.since(self.started)),
                 course: Some(Box::new(Course {
                     totals: all,
                     changed: self.changed.clone(),
                     trace: self.trace.clone(),
                     part_of: self.merged_into.as_ref().map(|(id, _)| *id),
                     ties: self.ties.clone(),
-                    replaces: self.lineage.predecessor.map(|of| of.finding),
-                    pods: self.pod_starts.iter().map(of_pod).collect(),
+                    pods: self.totals.courses(self.failed),
                 })),
                 ..Entry::default()
             },

@@ -1,9 +1,11 @@
-//! Each failure is in one total, and a recreated object has a finding of its own.
+//! Each failed call is in one total.
 
-use tracer_model::facts::{FailingCalls, MissingName};
+use tracer_collector::aggregate::past::{Called, Table};
+use tracer_diagnosis::timeline::totals::{LOOKUPS_FAILED, REQUESTS_FAILED};
+use tracer_model::{facts::FailingCalls, owner::Owner, past::Counts};
 
-use super::{persistence::restart, *};
-use crate::history::lineage::Instance;
+use super::*;
+use crate::history::{failed::of_table, ledger};
 
 /// The totals of the findings that have ended, and then of the others.
 fn totals(node: &Node) -> Vec<u64> {
@@ -23,6 +25,9 @@ fn refused(node: &Node, pods: &[&str], cause: &'static str, object: &str) -> Obs
     Observed {
         pods: pods.iter().map(|&pod| pod.to_owned()).collect(),
         calls: pods.iter().map(calls).collect(),
+        claims: (pods.iter())
+            .map(|pod| claim(connects(pod, 80), node.second.saturating_sub(60)))
+            .collect(),
         ..refusals(node, pods[0], cause, object, node.second.saturating_sub(60))
     }
 }
@@ -64,146 +69,181 @@ fn failures_are_counted_once_when_findings_split_or_merge() {
     }
 }
 
-/// The pod looks all names up once a second. The snapshot has five of them, and adds up the window of the others.
-#[test]
-fn missing_names_add_up_to_the_lookups_of_their_pod() {
-    let (mut snapshot, _) = recordings::load("fine");
-
-    for (count, turns) in [(1, 0), (5, 1), (6, 0), (6, 1), (9, 0), (9, 1)] {
-        let (mut node, mut observer) = (Node::new(), Observer::default());
-        node.looks(100, |node| {
-            let (total, failed) = (node.second + 1, (node.second + 1).min(60));
-            let fact = |qname, failed, total| MissingName {
-                pod: "shop/a".into(),
-                qname,
-                failed,
-                total,
-                // Each snapshot converts it from another clock.
-                since: Time::millis(day(0) + Duration::from_millis(node.second % 2)),
-                time: Time::millis(node.now()),
-                ..MissingName::default()
-            };
-            let named = (0..count.min(5)).map(|n| {
-                fact(
-                    format!("n{}.example", (n + turns * node.second) % count),
-                    failed,
-                    total,
-                )
-            });
-            let others = (count > 5)
-                .then(|| fact(String::new(), (count - 5) * failed, (count - 5) * failed));
-            snapshot.node_facts.names.missing = named.chain(others).collect();
-            snapshot.time = Time::millis(node.now());
-            observer.names.lookups = [("shop/a".into(), count * total)].into();
-            let evidence = &Evidence::of(&snapshot, Vec::<&Failure>::new());
-            explain(evidence, |of| observer.observe(evidence, of))
-        });
-        assert_eq!(
-            totals(&node).iter().sum::<u64>(),
-            count * 100,
-            "{count} {turns}: {:?}",
-            totals(&node)
-        );
-    }
+/// The finding as a look sees it whose failures were booked before.
+fn booked(node: &Node, of: Observed) -> Observed {
+    let last = Some(node.now() - Duration::from_millis(1));
+    Observed { last, ..of }
 }
 
+fn sentences(node: &Node) -> Vec<String> {
+    node.tracker.so_far().map(|of| of.entry.sentence).collect()
+}
+
+/// The same pod also fails at another port, and its lookups fail, which no finding has.
 #[test]
-fn a_total_is_a_lower_bound_if_its_counter_began_anew_after_a_restart() {
-    let dead = |node: &Node, failed| {
-        let kind = FailureKind::Connect(Outcome::Refused);
-        vec![Observed {
-            rule: Rule::DeadEndpoint,
-            total: Some(Total { kind, failed }),
-            times: Vec::new(),
-            ..refusals(node, "shop/a", "port-closed", "db", 0)
-        }]
+fn a_flood_has_the_count_of_its_row_in_the_table() {
+    let (mut node, mut table) = (Node::new(), Table::default());
+    let pod = Owner::Pod {
+        namespace: "shop".into(),
+        name: "a".into(),
+        uid: None,
     };
-    // 5 connects fail while no agent runs. Only a state directory keeps their count.
-    for (counter, expected) in [(50, (50, false)), (20, (45, true))] {
-        let mut node = Node::new();
-        node.looks(10, |node| dead(node, 25));
-        restart(&mut node, 2);
-        node.looks(10, |node| dead(node, counter));
-        let open = node.tracker.so_far().next().unwrap();
-        let total = &open.entry.course.unwrap().totals[0];
-        assert_eq!((total.count, total.at_least), expected);
+    for second in 0..100 {
+        for (port, count) in [(80, 51_773 + second), (81, 3)] {
+            let called = Called::Connects(([10, 0, 0, 9], port).into());
+            table.book(&pod, called, (Counts::failed(count), 0.0), node.now());
+        }
+        node.book(of_table(table.take_failed(), true));
+        node.book(vec![failed(row("shop/a", LOOKUPS_FAILED, Peer::Others), 7)]);
+        // The first failures come before their finding.
+        let found =
+            (second >= 3).then(|| booked(&node, refused(&node, &["shop/a"], "port-closed", "db")));
+        node.look(Vec::from_iter(found));
     }
-}
-
-fn instance(name: &str, uid: Option<&str>, since: u64) -> (String, Instance) {
-    (
-        name.to_owned(),
-        Instance {
-            uid: uid.map(str::to_owned),
-            since: Some(day(since)),
-        },
-    )
-}
-
-fn start_of(node: &Node, pod: &str) -> Option<SystemTime> {
-    let mut onsets = node.tracker.onsets(&node.clock).into_iter();
-    onsets.find(|of| of.calls.pod == pod)?.since.known()
+    let flooded = table.between(day(0), node.now()).next().unwrap();
+    assert_eq!(flooded.calls.counts.failed, 5_182_250);
+    assert_eq!(
+        sentences(&node),
+        ["goes on: port-closed of db; 5,182,250 TCP connects failed"]
+    );
 }
 
 #[test]
-fn a_recreated_pod_or_service_inherits_no_start_and_no_total() {
-    for (uid, pod_since, service_since, expected) in [
-        ("2", 100, 0, &[100, 30][..]),
-        ("1", 0, 100, &[100, 30]),
-        ("2", 100, 100, &[100, 30]),
-        // A new agent has its first event of the same pod, or the API server's clock is a little ahead.
-        ("1", 100, 0, &[130]),
-        ("1", 0, 3, &[130]),
-    ] {
-        for restarts in [false, true] {
-            let of = |node: &Node, uid, pod_since, service_since| Observed {
-                subjects: Subjects {
-                    pods: [instance("shop/web-0", Some(uid), pod_since)].into(),
-                    services: [instance("shop/db", None, service_since)].into(),
-                },
-                ..refused(node, &["shop/web-0"], "port-closed", "db")
+fn a_finding_without_all_its_peers_gets_those_that_no_other_has() {
+    let mut node = Node::new();
+    for _ in 0..10 {
+        node.book(
+            (1..=100)
+                .map(|port| failed(connects("shop/a", port), 1))
+                .collect(),
+        );
+        let scan = Observed {
+            claims: vec![claim(row("shop/a", CONNECTS_FAILED, Peer::Others), 0)],
+            ..refused(&node, &["shop/a"], "port-scan", "host")
+        };
+        let all = [scan, refused(&node, &["shop/a"], "port-closed", "db")];
+        node.look(all.map(|of| booked(&node, of)).into());
+    }
+    assert_eq!(totals(&node), [990, 10]);
+}
+
+#[test]
+fn a_total_is_a_lower_bound_beyond_the_limit_of_the_ledger() {
+    let mut node = Node::new();
+    node.book(vec![failed(connects("shop/a", 80), 1); ledger::MOST + 1]);
+    node.looks(10, |node| {
+        vec![booked(
+            node,
+            refused(node, &["shop/a"], "port-closed", "db"),
+        )]
+    });
+    assert_eq!(
+        sentences(&node),
+        ["goes on: port-closed of db; at least 20,000 TCP connects failed"]
+    );
+}
+
+#[test]
+fn a_fault_goes_on_when_a_pod_is_recreated_but_the_pod_begins_anew() {
+    let mut node = Node::new();
+    // The last call of the earlier pod times out late.
+    for (seconds, uid, first) in [(100, "1", 0), (30, "2", 100), (1, "1", 100)] {
+        for _ in 0..seconds {
+            let own = Failed {
+                uid: Some(uid.into()),
+                ..failed(connects("shop/a", 80), 1)
             };
-            let mut node = Node::new();
-            node.looks(100, |node| vec![of(node, "1", 0, 0)]);
-            if restarts {
-                restart(&mut node, 0);
-            }
-            node.looks(30, |node| {
-                let mut of = of(node, uid, pod_since, service_since);
-                of.times.retain(|at| !restarts || *at >= day(100));
-                vec![of]
-            });
-            assert_eq!(totals(&node), expected, "{uid} {service_since} {restarts}");
-            assert_eq!(
-                start_of(&node, "shop/web-0"),
-                Some(day(130 - expected.last().unwrap()))
-            );
+            node.book(vec![own, failed(connects("shop/b", 80), 1)]);
+            let mut of = refused(&node, &["shop/a", "shop/b"], "port-closed", "db");
+            of.claims[0].first = Some(day(first));
+            node.look(vec![booked(&node, of)]);
         }
     }
-}
-
-#[test]
-fn a_fault_of_several_pods_goes_on_when_one_is_recreated() {
-    let mut node = Node::new();
-    for (seconds, uid, since) in [(100, "1", 0), (30, "2", 100)] {
-        node.looks(seconds, |node| {
-            let mut of = refused(node, &["shop/a", "shop/b"], "port-closed", "db");
-            of.subjects.pods = [
-                instance("shop/a", Some(uid), since),
-                instance("shop/b", Some("3"), 0),
-            ]
-            .into();
-            vec![of]
-        });
-    }
-    assert_eq!(totals(&node), [260]);
+    let onsets = node.tracker.onsets(&node.clock);
     assert_eq!(
-        ["shop/a", "shop/b"].map(|pod| start_of(&node, pod)),
-        [Some(day(100)), Some(day(0))]
+        Vec::from_iter(onsets.iter().map(|of| *of.since)),
+        [day(100), day(0)]
     );
     let course = node.tracker.so_far().next().unwrap().entry.course.unwrap();
+    assert_eq!(course.totals[0].count, 262);
     assert_eq!(
         course.totals[0].earlier_pods,
-        [("shop/a".into(), 100)].into()
+        [("shop/a".into(), 101)].into()
+    );
+}
+
+/// The node's counter also has an earlier fault.
+#[test]
+fn a_full_table_has_the_growth_of_the_counter_of_the_node() {
+    let (mut snapshot, failures) = recordings::load("overflow");
+    let is_refusal = |of: &&mut tracer_model::snapshot::Episode| of.signal == Signal::Neighbour;
+    let mut observer = Observer::default();
+    for growth in [1000, 0, 70] {
+        let episode = snapshot.total.episodes.iter_mut().find(is_refusal).unwrap();
+        episode.failed += growth;
+        let expected = if growth == 1000 {
+            episode.recent_failed
+        } else {
+            growth
+        };
+        let evidence = &Evidence::of(&snapshot, Vec::from_iter(&failures));
+        let (_, new) = explain(evidence, |of| observer.observe(evidence, of));
+        let refused = new
+            .iter()
+            .filter(|of| of.row.words.1 == "new entries were refused");
+        assert_eq!(refused.map(|of| of.count).sum::<u64>(), expected);
+        // No event is counted twice.
+        assert!(growth > 0 || new.is_empty(), "{new:?}");
+    }
+}
+
+/// A snapshot has the rows of the window under the same keys as the table.
+#[test]
+fn the_recorded_findings_have_their_rows() {
+    let (mut compared, mut missing) = (0, Vec::new());
+    for (_, path) in recordings::all() {
+        for (name, snapshot, failures) in recorded::nodes(&path) {
+            let (Some(connects), Some(flows)) = (&snapshot.connects_by_server, &snapshot.flows)
+            else {
+                continue;
+            };
+            let connects = connects
+                .iter()
+                .map(|of| row(&of.pod, CONNECTS_FAILED, Peer::address(of.called, false)));
+            let requests = (flows.iter()).filter_map(|of| {
+                Some(row(
+                    &of.pod,
+                    REQUESTS_FAILED,
+                    Peer::address(of.called()?, of.via_proxy),
+                ))
+            });
+            let lookups = snapshot.lookups_by_server.iter().flatten();
+            let lookups =
+                lookups.map(|of| row(&of.pod, LOOKUPS_FAILED, Peer::address(of.server, false)));
+            let rows: Vec<Row> = connects.chain(requests).chain(lookups).collect();
+            for finding in first_look(&snapshot, &failures) {
+                let claimed = || finding.claims.iter().map(|claim| &claim.row);
+                // The snapshot may have left the pod out.
+                let is_comparable = |own: &Row| {
+                    own.peer != Peer::Others
+                        && rows
+                            .iter()
+                            .any(|of| (&of.pod, of.words) == (&own.pod, own.words))
+                };
+                if claimed().any(is_comparable) {
+                    compared += 1;
+                    if !claimed().any(|own| rows.contains(own)) {
+                        missing.push(format!(
+                            "{name}: {} {:?}",
+                            finding.cause, finding.claims[0].row
+                        ));
+                    }
+                }
+            }
+        }
+    }
+    assert!(
+        compared >= 20 && missing.is_empty(),
+        "{compared}: {missing:#?}"
     );
 }

@@ -11,7 +11,6 @@ fn flapping(node: &Node, end: u64) -> Observed {
     Observed {
         first: times.first().copied(),
         last: times.last().copied(),
-        times,
         is_over: node.second > end + 20,
         calls: vec![FailingCalls::default()],
         ..refusals(node, "shop/a", "port-closed", "db", 0)
@@ -64,10 +63,6 @@ fn a_fault_does_not_begin_with_the_counter_of_an_earlier_one() {
             first: Some(day(0)),
             first_event: Some(day(200)),
             calls: vec![FailingCalls::default()],
-            total: Some(Total {
-                kind: FailureKind::Connect(Outcome::Refused),
-                failed: node.second,
-            }),
             ..refusals(node, "shop/a", "port-closed", "db", 200)
         }]
     });

@@ -20,12 +20,12 @@ pub(super) fn restart(node: &mut Node, pause: u64) {
 #[test]
 fn finding_continues_across_a_restart() {
     let mut node = Node::new();
-    node.looks(600, |node| vec![full(node, 0, node.second + 1)]);
+    node.looks(600, |node| vec![full(node, 0)]);
     restart(&mut node, 900);
     // The new agent sees nothing yet, and counts from its own start.
     node.looks(3, |_| Vec::new());
     let since = node.second;
-    node.looks(100, |node| vec![full(node, since, node.second - since + 1)]);
+    node.looks(100, |node| vec![full(node, since)]);
     node.looks(310, |_| Vec::new());
     insta::assert_snapshot!(node.story(), @"
     13:00:00 1 Started Critical table-full 37: 4.8 % fail
@@ -36,12 +36,12 @@ fn finding_continues_across_a_restart() {
 #[test]
 fn a_finding_that_ended_while_no_agent_ran_ends() {
     let mut node = Node::new();
-    node.looks(60, |node| vec![full(node, 0, 7)]);
+    node.looks(60, |node| vec![full(node, 0)]);
     restart(&mut node, 900);
     node.looks(310, |_| Vec::new());
     insta::assert_snapshot!(node.story(), @"
     13:00:00 1 Started Critical table-full 37: 4.8 % fail
-    13:00:59 1 Ended Critical table-full 37: resolved: IPv4 neighbour table full; 7 new entries were refused
+    13:00:59 1 Ended Critical table-full 37: resolved: IPv4 neighbour table full; at least 60 new entries were refused
     ");
 }
 
@@ -49,7 +49,7 @@ fn a_finding_that_ended_while_no_agent_ran_ends() {
 fn a_finding_ends_after_a_reboot_that_sets_the_clock_back() {
     let mut node = Node::new();
     node.second = 7200;
-    node.looks(60, |node| vec![full(node, 7200, 7)]);
+    node.looks(60, |node| vec![full(node, 7200)]);
     node.set = -3600;
     let up = Duration::from_secs(DAY + node.second);
     node.clock = Clock::at(2, up, node.now());
@@ -65,7 +65,7 @@ fn a_finding_ends_after_a_reboot_that_sets_the_clock_back() {
 #[test]
 fn only_the_file_that_tracer_chooses_has_a_maximum_age() {
     let mut node = Node::new();
-    node.looks(60, |node| vec![full(node, 0, 7)]);
+    node.looks(60, |node| vec![full(node, 0)]);
     let now = Clock::new().now();
     // One record an hour for 30 days, from an earlier boot.
     let hours_ago = |hours: u64| Moment {
@@ -105,7 +105,7 @@ fn only_the_file_that_tracer_chooses_has_a_maximum_age() {
 #[test]
 fn a_finding_that_lasts_is_in_the_answer_although_its_records_were_dropped() {
     let mut node = Node::new();
-    node.looks(60, |node| vec![full(node, 0, 7)]);
+    node.looks(60, |node| vec![full(node, 0)]);
     let (last_finding, open) = node.tracker.saved();
     let head = Head {
         last_finding,
@@ -178,7 +178,7 @@ fn ended_finding_with_1000_pods_is_saved() {
     node.looks(6, |node| {
         vec![Observed {
             pods: (0..1000).map(name).collect(),
-            ..full(node, 0, 7)
+            ..full(node, 0)
         }]
     });
     node.looks(310, |_| Vec::new());
@@ -202,7 +202,7 @@ fn saved_history_round_trips_and_truncated_files_are_refused() {
         archive.push(record);
     }
     let mut node = Node::new();
-    node.looks(60, |node| vec![full(node, 0, 7)]);
+    node.looks(60, |node| vec![full(node, 0)]);
     let (last_finding, open) = node.tracker.saved();
     let head = Head {
         node: "n1".into(),
@@ -225,7 +225,7 @@ fn saved_history_round_trips_and_truncated_files_are_refused() {
     }
 }
 
-/// As an agent of version 0.1.0 wrote it, and with fields of a later one.
+/// As earlier agents wrote it, and with fields of a later one.
 #[test]
 fn a_history_of_another_version_is_read() {
     let at = r#"{"boot":7,"up":86400000,"day":1767358800000}"#;
@@ -237,12 +237,15 @@ fn a_history_of_another_version_is_read() {
     let records = gzip(&format!("{record}\n{unknown}\n"));
     let open = format!(
         r#"{{"id":3,"rule":"dead-endpoint","subject":"10.0.0.9:80","pod":null,"destination":"10.0.0.9:80",
-        "started":{at},"noticed":{at},"seen":{at},"failed":{at},"pods":["shop/cart"],"totals":[],
+        "started":{at},"noticed":{at},"seen":{at},"failed":{at},"pods":["shop/cart"],"uncounted":2,
+        "totals":[{{"words":["TCP connect failed","TCP connects failed"],"before":30,"now":15,"earlier":5,"events":9,
+        "is_lower_bound":false,"lacks_events":true,"pods":{{"shop/cart":9}},"earlier_pods":{{"shop/cart":4}}}}],
+        "pod_starts":{{"shop/cart":{at}}},"recreated":{{"shop/cart":{{}}}},"lineage":{{"pods":{{"shop/cart":{{"uid":"2"}}}}}},
         "told":{{"at":{at},"record":{record},"share":0.5,"worst":"warning","title":"calls failing"}}}}"#
     );
     let head = format!(
         r#"{{"tracer_history":1,"node":"n1","written":{at},"began":{at},"gaps":[[{at},{at}]],"last_finding":3,
-        "open":[{open}],"dropped":null,"blocks":[{{"bytes":{},"last":{at}}}],"later":{{}}}}"#,
+        "open":[{open}],"witnesses":[[{record},{at}]],"dropped":null,"blocks":[{{"bytes":{},"last":{at}}}],"later":{{}}}}"#,
         records.len()
     );
     let bytes = [gzip(&head), records].concat();
@@ -252,28 +255,27 @@ fn a_history_of_another_version_is_read() {
     assert_eq!(read.len(), 1, "{read:?}");
     assert_eq!(read[0].entry.figures["attempts"], 5);
     let now = read[0].at;
+    assert_eq!(
+        head.open[0].totals.start_of_recreated("shop/cart"),
+        Some(now)
+    );
     let tracker = Tracker::restore(head.last_finding, head.open, now);
     assert_eq!(tracker.open().collect::<Vec<_>>(), [&read[0]]);
     assert_eq!(tracker.affecting("shop/cart"), [3]);
     let so_far = tracker.so_far().next().unwrap();
-    assert_eq!(so_far.entry.sentence, "goes on: calls failing");
+    assert_eq!(
+        so_far.entry.sentence,
+        "goes on: calls failing; at least 42 TCP connects failed"
+    );
+    let total = &so_far.entry.course.unwrap().totals[0];
+    assert_eq!(
+        [total.pods["shop/cart"], total.earlier_pods["shop/cart"]],
+        [9, 4]
+    );
 }
 
 fn gzip(text: &str) -> Vec<u8> {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     gzip.write_all(text.as_bytes()).unwrap();
     gzip.finish().unwrap()
-}
-
-#[test]
-fn an_upgrade_does_not_count_the_attempts_at_a_dead_endpoint_again() {
-    let mut node = Node::new();
-    node.looks(60, |node| vec![attempts(node, 0)]);
-    restart(&mut node, 10);
-    node.looks(60, |node| vec![attempts(node, 0)]);
-    node.looks(310, |_| Vec::new());
-    insta::assert_snapshot!(node.story(), @"
-    13:00:00 1 Started Warning dead-endpoint 1: shop/a calls 10.0.0.9:80
-    13:02:09 1 Ended Warning dead-endpoint 1: resolved: calls to 10.0.0.9:80 failing; 129 TCP connects failed
-    ");
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tracer_collector::export::findings::OpenFinding;
 use tracer_diagnosis::{Answer, Answers, query::saved as files, timeline::timelines::Timelines};
 use tracer_model::{
-    change::{Action, Object},
+    change::Object,
     history::{FindingHistory, PastObservation, Ties},
     nodes::Nodes,
     observation::Observation,
@@ -17,10 +17,7 @@ use tracer_model::{
 use super::*;
 use crate::history::{
     Observations, labels,
-    lineage::Lineage,
-    observer::witnessed,
     schedule::{Failing, Schedule},
-    witnesses::Witnesses,
 };
 
 #[derive(Clone)]
@@ -51,7 +48,7 @@ fn named(start: &str) -> Replay {
     replay(&paths.find(|path| is_named(path)).expect(start))
 }
 
-fn replay(path: &Path) -> Replay {
+fn read(path: &Path) -> (String, Answers) {
     let name = path.file_name().unwrap().to_str().unwrap().to_owned();
     let answers =
         match files::read([(name.clone(), fs::File::open(path))].into_iter(), None).unwrap() {
@@ -62,6 +59,23 @@ fn replay(path: &Path) -> Replay {
             },
             files::Evidence::Past(_) => panic!("{name} is a timeline"),
         };
+    (name, answers)
+}
+
+/// The name of the file, and the evidence of each of its nodes.
+pub(super) fn nodes(path: &Path) -> impl Iterator<Item = (String, Snapshot, Vec<Failure>)> {
+    let (name, answers) = read(path);
+    answers
+        .observations
+        .into_iter()
+        .map(move |Answer { observation, .. }| {
+            let failures = observation.events.iter().map(Failure::of).collect();
+            (name.clone(), observation.snapshot.clone(), failures)
+        })
+}
+
+fn replay(path: &Path) -> Replay {
+    let (name, answers) = read(path);
     let histories = answers.observations.iter().map(watch).collect();
     Replay {
         name,
@@ -78,14 +92,13 @@ fn watch(
 ) -> Watched {
     let failures: Vec<Failure> = observation.events.iter().map(Failure::of).collect();
     let evidence = &Evidence::of(&observation.snapshot, &failures);
-    let found = explain(evidence, |of| Observer::default().observe(evidence, of));
+    let found = explain(evidence, |of| Observer::default().observe(evidence, of).0);
     let (up, time) = (Duration::from_secs(DAY), evidence.counters.now);
     let mut clock = Clock::at(1, up, time);
     let [first, now] = [2, 7]
         .map(Duration::from_secs)
         .map(|later| clock.read(up + later, time + later));
-    let (mut tracker, mut witnesses) = (Tracker::new(first), Witnesses::default());
-    witnesses.update(now, &clock, &witnessed(evidence, &found));
+    let mut tracker = Tracker::new(first);
     tracker.update(first, &clock, found.clone());
     let dated = |of: Record| Entry {
         time: clock.time(of.at),
@@ -102,7 +115,6 @@ fn watch(
             .map(dated)
             .collect(),
         open: tracker.so_far().map(dated).collect(),
-        witnesses: witnesses.entries(&clock, |_| true),
     };
     let mut recording = Recording::of(observation.snapshot.clone());
     recording.events.clone_from(&observation.events);
@@ -288,25 +300,14 @@ fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
             replay.stories(),
         );
         assert_eq!(stories[0]["headline"], live.headline, "{name}");
-        let mut alone = replay.clone();
-        // Observations are removed sooner than witnesses.
-        for (_, _, kept) in &mut alone.histories {
-            kept.clear();
-        }
-        assert_eq!(alone.stories()[0]["headline"], live.headline, "{name}");
         if has_own_finding {
-            continue;
+            // Observations are removed sooner than findings.
+            let mut alone = replay.clone();
+            for (_, _, kept) in &mut alone.histories {
+                kept.clear();
+            }
+            assert_eq!(alone.stories()[0]["headline"], live.headline, "{name}");
         }
-        for (history, ..) in &mut alone.histories {
-            history.witnesses.clear();
-        }
-        let alone = alone.stories();
-        assert_ne!(alone[0]["cause"], live.cause, "{name}");
-        assert_eq!(
-            (alone.len(), &alone[0]["start"], &alone[0]["totals"]),
-            (stories.len(), &stories[0]["start"], &stories[0]["totals"]),
-            "{name}"
-        );
     }
 }
 
@@ -370,89 +371,6 @@ fn a_story_names_the_policy_that_the_verdict_names() {
         lines.map(|of| of["what"].clone()).collect::<Vec<_>>(),
         [&*live[0].what]
     );
-}
-
-/// The node's counters also have a fault of other pods, which ended before the window.
-#[test]
-fn a_new_fault_has_the_count_of_its_verdict_and_none_of_an_earlier_one() {
-    let mut compared = 0;
-    for name in recordings::names() {
-        let replay = replay(&recordings::path(&name));
-        let mut node = replay.answers.observations[0].clone();
-        let (snapshot, failures) = recordings::load(&name);
-        let now = *snapshot.time;
-        for episode in &mut node.observation.snapshot.total.episodes {
-            episode.failed += 1000;
-            episode.since = Time::micros(now - Duration::from_mins(4));
-        }
-        let window = Some(now - Duration::from_secs_f64(snapshot.window_seconds));
-        let (history, ..) = watch(&node);
-        for (live, entry) in first_look(&snapshot, &failures).iter().zip(history.open) {
-            let is_new = live.first > window
-                && live.total.is_some()
-                && !live.pods.is_empty()
-                && live.rule != Rule::DeadEndpoint;
-            let Some((_, what)) = live.kind.filter(|_| is_new).map(batches::words) else {
-                continue;
-            };
-            let totals = entry.course.unwrap().totals;
-            let count = totals.iter().find(|of| of.what == what).unwrap().count;
-            // Other symptoms of the fault may have the same words.
-            let events = live
-                .batches
-                .iter()
-                .filter(|of| of.words.1 == what)
-                .map(|of| of.count)
-                .sum();
-            assert_eq!(count, live.failed.max(events), "{name}: {}", live.cause);
-            compared += 1;
-        }
-    }
-    assert!(compared >= 20, "{compared}");
-}
-
-#[test]
-fn the_log_of_changes_shows_a_recreated_service_or_server() {
-    let replay = named("changed-policy");
-    let service = Object::Service {
-        service: "s101/db".into(),
-    };
-    let pod = Object::Pod {
-        pod: "s101/db-6b87f9db89-drxfp".into(),
-    };
-    for (node, object, actions, is_recreated) in [
-        ("node1", &service, &[Action::Created][..], true),
-        ("node1", &service, &[Action::Changed], false),
-        ("node2", &pod, &[Action::Deleted, Action::Created], true),
-        // It has got a second address.
-        ("node2", &pod, &[Action::Created], false),
-    ] {
-        let node = replay
-            .answers
-            .observations
-            .iter()
-            .find(|of| of.name == node)
-            .unwrap();
-        let failures: Vec<Failure> = node.observation.events.iter().map(Failure::of).collect();
-        let mut snapshot = node.observation.snapshot.clone();
-        let look = |snapshot: &Snapshot| {
-            first_look(snapshot, &failures)
-                .into_iter()
-                .find(|of| of.headline.contains("s101/"))
-                .unwrap()
-        };
-        let (before, mut lineage) = (look(&snapshot), Lineage::default());
-        lineage.add(&before.subjects, before.first);
-        let change = |action: &Action| {
-            tracer_model::change::Change::new(snapshot.time, object.clone(), *action)
-        };
-        snapshot.node_facts.changes = actions.iter().map(change).collect();
-        assert_eq!(
-            lineage.replaced_by(&look(&snapshot).subjects).is_some(),
-            is_recreated,
-            "{object:?} {actions:?}"
-        );
-    }
 }
 
 /// After a fault, the nodes' records lack what needs the API server, a trace on two nodes, a question about a pod, or a node on
