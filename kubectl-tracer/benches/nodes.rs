@@ -1,4 +1,4 @@
-//! `cargo xtask bench plugin`: `kubectl tracer why -A` against a simulated API server that takes 0.3 s for each exec.
+//! `cargo xtask bench plugin`: `kubectl tracer why -A`, also with `--since 24h`, against a simulated API server that takes 0.3 s for each exec.
 
 #[allow(dead_code, reason = "the tests use the rest")]
 #[path = "../tests/plugin/agents.rs"]
@@ -6,6 +6,8 @@ mod agents;
 #[allow(dead_code, unused_imports, reason = "the tests use the rest")]
 #[path = "../tests/plugin/standin.rs"]
 mod standin;
+#[path = "nodes/timeline.rs"]
+mod timeline;
 
 use std::{
     collections::HashMap,
@@ -15,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::{Value, json};
 use tracer_model::{recording::Raw, snapshot::Snapshot};
 
@@ -32,52 +34,74 @@ const MOST_MIB_OF_ANY_CASE: f64 = 300.0;
 #[derive(Serialize)]
 struct Row {
     case: &'static str,
+    nodes: usize,
     answered: usize,
     seconds: f64,
     peak_mib: f64,
     most_at_a_time: usize,
     refused: usize,
+    /// True if it has no `cannot know` line. Only a timeline is checked for that.
+    complete: Option<bool>,
+}
+
+/// What the benchmark reads of the JSON.
+#[derive(Deserialize)]
+struct Answer {
+    nodes: HashMap<String, Vec<IgnoredAny>>,
+    unknown: Vec<IgnoredAny>,
+    stories: Option<IgnoredAny>,
 }
 
 fn main() -> ExitCode {
-    let rows = [
-        measure("1 node in 100 has failures", 100, usize::MAX),
-        measure("the same, 429 above 100 execs", 100, 100),
-        measure("1 node in 10 has failures", 10, usize::MAX),
-        measure("all nodes have failures", 1, usize::MAX),
-    ];
+    let mut rows = Vec::new();
+    if !env::args().any(|word| word == "timeline") {
+        rows.extend([
+            measure("1 node in 100 has failures", 100, usize::MAX),
+            measure("the same, 429 above 100 execs", 100, 100),
+            measure("1 node in 10 has failures", 10, usize::MAX),
+            measure("all nodes have failures", 1, usize::MAX),
+        ]);
+    }
+    let is_small = rows.iter().take(2).all(|row| row.peak_mib <= MOST_MIB);
+    let mut is_complete = true;
+    for case in &timeline::CASES {
+        let row = run(case.name, &case.cluster(), case.nodes, &["--since=24h"]);
+        is_complete &= row.complete == Some(case.fits);
+        rows.push(row);
+    }
     if env::args().any(|word| word == "--output=json") {
-        println!("{:#}", json!({"nodes": NODES, "cases": rows}));
+        println!("{:#}", json!({"cases": rows}));
     } else {
+        println!("kubectl tracer why -A: simulated nodes, {EXEC:?} for each exec, over TLS\n");
         println!(
-            "kubectl tracer why -A: {NODES} simulated nodes, {EXEC:?} for each exec, over TLS\n"
+            "{:40} nodes answered  seconds  peak MiB  at a time  429s  complete",
+            "case"
         );
-        println!("{:32} answered  seconds  peak MiB  at a time  429s", "case");
-        for Row {
-            case,
-            answered,
-            seconds,
-            peak_mib,
-            most_at_a_time,
-            refused,
-        } in &rows
-        {
+        for row in &rows {
             println!(
-                "{case:32} {answered:8} {seconds:8.1} {peak_mib:9.0} {most_at_a_time:10} {refused:5}"
+                "{:40} {:5} {:8} {:8.1} {:9.0} {:10} {:5}  {}",
+                row.case,
+                row.nodes,
+                row.answered,
+                row.seconds,
+                row.peak_mib,
+                row.most_at_a_time,
+                row.refused,
+                row.complete.map_or("-", |is| if is { "yes" } else { "no" })
             );
         }
     }
-    let is_small = rows[..2].iter().all(|row| row.peak_mib <= MOST_MIB)
-        && rows.iter().all(|row| row.peak_mib <= MOST_MIB_OF_ANY_CASE);
-    if is_small
-        && rows
-            .iter()
-            .all(|row| row.answered == NODES && row.seconds <= MOST_SECONDS)
-    {
+    let is_within = |row: &Row| {
+        row.answered == row.nodes
+            && row.seconds <= MOST_SECONDS
+            && row.peak_mib <= MOST_MIB_OF_ANY_CASE
+    };
+    if is_small && is_complete && rows.iter().all(is_within) {
         return ExitCode::SUCCESS;
     }
     eprintln!(
-        "the goal is all nodes in {MOST_SECONDS} s and {MOST_MIB_OF_ANY_CASE} MiB, and {MOST_MIB} MiB in the first two cases"
+        "the goal is all nodes in {MOST_SECONDS} s and {MOST_MIB_OF_ANY_CASE} MiB, and {MOST_MIB} MiB for a verdict \
+         with few failures. A timeline must be complete, unless it exceeds its size limit"
     );
     ExitCode::FAILURE
 }
@@ -111,31 +135,37 @@ fn measure(case: &'static str, sick_every: usize, capacity: usize) -> Row {
     cluster.gate(move |seen, running| {
         (seen.line.contains("/exec") && running >= capacity).then_some(429)
     });
+    run(case, &cluster, NODES, &[])
+}
 
+/// Runs `why -A` with these flags.
+fn run(case: &'static str, cluster: &Standin, nodes: usize, flags: &[&str]) -> Row {
     let started = Instant::now();
     let mut plugin = cluster
         .command(PLUGIN)
         .args(["why", "-A", "-o", "json"])
+        .args(flags)
         .stderr(Stdio::inherit())
         .spawn()
         .unwrap();
-    let (mut stdout, mut verdict) = (plugin.stdout.take().unwrap(), vec![0]);
-    stdout
-        .read_exact(&mut verdict)
-        .expect("the plugin prints a verdict");
-    // The verdict is larger than the pipe, so the plugin has not ended yet.
-    let status = fs::read_to_string(format!("/proc/{}/status", plugin.id())).unwrap();
-    let peak = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:"))
-        .unwrap();
-    let peak_kib: f64 = peak.trim_end_matches("kB").trim().parse().unwrap();
-    stdout.read_to_end(&mut verdict).unwrap();
+    let status = format!("/proc/{}/status", plugin.id());
+    let peak = || {
+        let status = fs::read_to_string(&status).ok()?;
+        let peak = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmHWM:"))?;
+        peak.trim_end_matches("kB").trim().parse::<f64>().ok()
+    };
+    let (mut stdout, mut text, mut peak_kib) = (plugin.stdout.take().unwrap(), Vec::new(), None);
+    // The plugin cannot end while the rest of its answer is larger than the pipe.
+    while (&mut stdout).take(16 << 10).read_to_end(&mut text).unwrap() > 0 {
+        peak_kib = peak().or(peak_kib);
+    }
     assert!(plugin.wait().unwrap().success());
     let seconds = started.elapsed().as_secs_f64();
 
-    let verdict: Value = serde_json::from_slice(&verdict).unwrap();
-    let count = |list: &str| verdict["nodes"][list].as_array().unwrap().len();
+    let answer: Answer = serde_json::from_slice(&text).unwrap();
+    let count = |list: &str| answer.nodes[list].len();
     let state = cluster.state();
     let execs = state
         .requests
@@ -144,9 +174,11 @@ fn measure(case: &'static str, sick_every: usize, capacity: usize) -> Row {
         .count();
     Row {
         case,
+        nodes,
+        complete: answer.stories.map(|_| answer.unknown.is_empty()),
         answered: count("asked") - count("unanswered"),
         seconds,
-        peak_mib: peak_kib / 1024.0,
+        peak_mib: peak_kib.expect("the answer is larger than the pipe") / 1024.0,
         most_at_a_time: state.most_running,
         refused: execs - state.execs.len(),
     }

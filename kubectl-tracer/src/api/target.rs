@@ -8,6 +8,7 @@ use tracer_model::{question::OfCluster, text::printable};
 use super::{config, kubectl::Kubectl};
 use crate::{args::Args, error::Usage};
 
+#[derive(Clone)]
 pub struct Target {
     /// `None` in a pod, or with only `--server`.
     context: Option<String>,

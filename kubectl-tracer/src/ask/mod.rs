@@ -9,6 +9,7 @@ pub mod judge;
 pub mod leads;
 mod names;
 mod pace;
+pub mod past;
 mod patience;
 mod peers;
 mod policies;
@@ -53,7 +54,7 @@ const MOST_ROUNDS: usize = 6;
 pub const FURTHER_NODES: usize = 32;
 /// Most nodes that are asked only because the subject has working connections to their pods.
 const SERVER_NODES: usize = 8;
-/// Most bytes of all observations or timelines.
+/// Most bytes of all observations.
 const MAX_BYTES: usize = 48 << 20;
 pub const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 pub const TIME_LIMIT: Duration = Duration::from_mins(1);

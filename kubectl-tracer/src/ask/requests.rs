@@ -27,11 +27,6 @@ use crate::{
 const MIB: usize = 1 << 20;
 /// The largest recording that `tracer why --from` reads.
 const MAX_RECORDING: usize = 64 * MIB;
-const MAX_TIMELINE: usize = 4 * MIB;
-/// Most bytes of the observations in all timelines together.
-const PAST_OBSERVATIONS: usize = 16 * MIB;
-/// Most rows of past calls from all nodes together.
-const PAST_ROWS: usize = 100_000;
 /// Most `ask` lines of one node that count.
 const MOST_HINTS: usize = 16;
 
@@ -92,7 +87,7 @@ pub struct Call<'a> {
 }
 
 impl Call<'_> {
-    async fn run(&self, arguments: &[String], limit: usize) -> Result<Output, Failure> {
+    pub(super) async fn run(&self, arguments: &[String], limit: usize) -> Result<Output, Failure> {
         let session = Session::start(self.api, &self.agent.pod, arguments, Input::None).await?;
         session
             .output(limit, &self.has_begun)
@@ -215,47 +210,15 @@ fn hint(line: &str) -> Option<Lead> {
 /// Asks for the output of a command.
 pub struct Text {
     arguments: Vec<String>,
-    /// One more, which older agents do not know.
-    newer_flag: Option<String>,
     limit: usize,
     concurrency: usize,
 }
 
 impl Text {
-    /// For one of so many nodes.
-    pub fn timeline((flag, time): (&str, &str), nodes: usize) -> Self {
-        let share = PAST_OBSERVATIONS / nodes.max(1);
-        let arguments = ["why", &format!("--{flag}"), time, "--output", "json"]
-            .map(str::to_owned)
-            .into();
-        Self {
-            arguments,
-            newer_flag: (share >= observation::LEAST_LIMIT)
-                .then(|| format!("--observations={share}")),
-            limit: MAX_TIMELINE,
-            concurrency: pace::MOST,
-        }
-    }
-
-    /// The calls of a period, from one of so many nodes.
-    pub fn past_calls(words: Vec<String>, nodes: usize) -> Self {
-        let first = [
-            "past".to_owned(),
-            format!("limit={}", PAST_ROWS / nodes.max(1)),
-        ];
-        Self {
-            arguments: first.into_iter().chain(words).collect(),
-            newer_flag: None,
-            limit: MAX_TIMELINE,
-            concurrency: pace::MOST,
-        }
-    }
-
     pub fn doctor(flags: &[String]) -> Self {
         let arguments = ["doctor", "--output=json"].map(str::to_owned);
         Self {
             arguments: [&arguments, flags].concat(),
-            newer_flag: None,
             limit: MIB,
             concurrency: pace::MOST,
         }
@@ -267,7 +230,6 @@ impl Text {
             .chain(redacts_names.then_some("--redact-names=true"));
         Self {
             arguments: arguments.map(str::to_owned).collect(),
-            newer_flag: None,
             limit: MAX_RECORDING,
             concurrency: pace::FIRST,
         }
@@ -278,16 +240,7 @@ impl Request for Text {
     type Answer = String;
 
     async fn ask(&self, call: &Call<'_>) -> Result<(String, usize), Failure> {
-        let all: Vec<String> = self
-            .arguments
-            .iter()
-            .chain(&self.newer_flag)
-            .cloned()
-            .collect();
-        let mut output = call.run(&all, self.limit).await?;
-        if output.code == 2 && self.newer_flag.is_some() {
-            output = call.run(&self.arguments, self.limit).await?;
-        }
+        let output = call.run(&self.arguments, self.limit).await?;
         // `doctor` ends with 1 if its report is bad.
         let is_report =
             self.arguments[0] == "doctor" && output.code == 1 && !output.stdout.is_empty();

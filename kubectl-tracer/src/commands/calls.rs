@@ -4,13 +4,12 @@ use std::{collections::HashSet, time::SystemTime};
 
 use anyhow::Result;
 use tracer_diagnosis::calls::{at::When, period, text, to::To, view::View};
-use tracer_model::{nodes::NoAnswer, owner::workload_by_name, text::printable};
+use tracer_model::{owner::workload_by_name, text::printable};
 
 use super::{answer::Printer, each, why::everywhere};
 use crate::{
-    agents::Agent,
     args::{Args, Format},
-    ask::{Inquiry, judge::judge, requests::Text, survey::Collector},
+    ask::{Inquiry, judge::judge, past::Calls},
     error::{Usage, refuse},
     output::print,
     subject::Subject,
@@ -89,13 +88,6 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
     printer.print_table(&view, || table(&view, format)).await
 }
 
-impl Collector<String> for Vec<period::Answer> {
-    async fn take(&mut self, _: &Agent, text: String) -> Result<Result<(), NoAnswer>> {
-        let answer = serde_json::from_str(&text).map_err(|_| NoAnswer::Malformed);
-        Ok(answer.map(|answer| self.push(answer)))
-    }
-}
-
 /// The calls of a period. `when` is the word of a [`When`].
 async fn past(inquiry: &mut Inquiry<'_>, when: String, to: Option<&To>) -> Result<period::View> {
     let (mut nodes, mut words) = everywhere(inquiry).await?;
@@ -112,12 +104,8 @@ async fn past(inquiry: &mut Inquiry<'_>, when: String, to: Option<&To>) -> Resul
     let ports = (question.directory.services.iter()).chain(&question.directory.udp_services);
     let called = ports.filter_map(|port| port.address);
     words.extend(called.map(|at| format!("called={at}")).chain([when]));
-    let (mut survey, mut answers) = (inquiry.survey(), Vec::<period::Answer>::new());
-    let (request, limit) = (Text::past_calls(words, nodes.len()), inquiry.limit());
-    survey
-        .ask(&inquiry.agents, &nodes, &request, limit, &mut answers)
-        .await?;
-    let (nodes, word) = (survey.nodes().await, question.subject.lasting_word());
+    let (answers, nodes) = inquiry.ask_about_the_past(&nodes, Calls(words)).await?;
+    let word = question.subject.lasting_word();
     let pod = word.as_deref().and_then(|word| word.strip_prefix("pod="));
     let title = period::title(&question.subject.to_string(), pod);
     let named = inquiry.name_past_peers(to, |to, directory| {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
@@ -11,32 +11,30 @@ use tracer_diagnosis::{
     Answers,
     calls::at::At,
     complaint::{Complaint, log::Log},
-    query::{
-        saved::{self, Evidence},
-        tracing::{WAITING, lost_calls},
-    },
+    query::tracing::{WAITING, lost_calls},
     render::text,
-    timeline::{complaint::PastComplaint, markdown, timelines::Timelines},
-    words::{clock, rfc3339},
+    timeline::{complaint::PastComplaint, markdown, part::Part, timelines::Timelines},
+    words::clock,
 };
 use tracer_model::{
     nodes::NoAnswer,
-    question::Span,
-    recording::{Bundle, BundleWriter},
+    question::{Span, Subject},
 };
 
 use super::{answer::Printer, calls, direct};
 use crate::{
-    agents::Agent,
     args::{Args, Format},
     ask::{
         Inquiry, MANY_NODES,
-        judge::judge,
-        requests::Text,
-        survey::{Collector, Survey},
+        judge::{in_thread, judge},
+        past::Findings,
+        survey::Survey,
     },
     error::{Exit, Usage, refuse},
-    output::progress::{self, Progress},
+    output::{
+        self, formats,
+        progress::{self, Progress},
+    },
     question::unique,
 };
 
@@ -133,46 +131,66 @@ async fn timeline(
         Some([start, _]) => format!("{}s", now.duration_since(start)?.as_secs() + 1),
         None => time.to_owned(),
     };
-    let Ok(span) = since.parse::<Span>() else {
+    let Ok(Span(since)) = since.parse() else {
         refuse!("--{flag} can go back at most 30d");
     };
-    let bundle = timelines(inquiry, (flag, time), &since).await?;
+    let (parts, question) = parts(inquiry, format!("{flag}={time}")).await?;
     let present = match moment {
         Some(_) => None,
         None => Box::pin(present(inquiry)).await,
     };
     let (complaint, gate) = (args.complaint.clone(), args.fail_on());
-    let (timelines, stops) = spawn_blocking(move || {
-        let timelines = joined(&bundle, present.as_ref(), complaint)?;
+    let (timelines, stops) = in_thread(move || {
+        let mut timelines = Timelines::new(parts, since, question)?;
+        add_present(&mut timelines, present.as_ref(), complaint);
         let Some(gate) = gate else {
             return anyhow::Ok((timelines, false));
         };
         let verdict = present.and_then(|all| all.verdict().ok());
-        let stops = gate.stops_timeline(&timelines.json())?
-            || moment.is_none() && gate.stops_since(verdict.as_ref(), now - span.0);
+        let stops = moment.is_none() && gate.stops_since(verdict.as_ref(), now - since)
+            || gate.stops_timeline(&timelines.json())?;
         Ok((timelines, stops))
     })
     .await??;
-    let page = || {
-        let mut page = timelines.page();
-        if let Some([start, _]) = moment {
-            let start = clock(start, SystemTime::UNIX_EPOCH);
-            page.title = format!("{}, at {start}", inquiry.question.subject);
-        }
-        page
-    };
-    if printer.format == Format::Markdown {
-        printer.print_markdown(&markdown::text(&page())).await?;
-    } else if let Some(range) = moment {
-        let mut json = serde_json::to_value(timelines.json())?;
-        for (field, time) in ["since", "time"].into_iter().zip(range) {
-            json[field] = rfc3339(time).into();
-        }
-        printer.print(&json, || page().text()).await?;
-    } else {
-        printer.print(&timelines.json(), || page().text()).await?;
-    }
+    let title = moment.map(|[start, _]| {
+        let start = clock(start, SystemTime::UNIX_EPOCH);
+        format!("{}, at {start}", inquiry.question.subject)
+    });
+    print(timelines, moment, title, printer).await?;
     Exit::at_gate(stops)
+}
+
+/// Prints a timeline. That of a `moment` has a `title` of its own.
+async fn print(
+    timelines: Timelines,
+    moment: Option<[SystemTime; 2]>,
+    title: Option<String>,
+    printer: &Printer<'_>,
+) -> Result<()> {
+    let (format, cluster) = (printer.format, printer.target.clone());
+    if matches!(format, Format::Json | Format::Yaml) {
+        output::cancel_announcement();
+        // The text can be as large as the histories, so it is written while it is made.
+        return in_thread(move || {
+            let json = timelines.json();
+            let json = cluster.with(match moment {
+                Some(range) => json.at(range),
+                None => json,
+            });
+            output::write(|stdout| match format {
+                Format::Yaml => Ok(stdout.write_all(formats::yaml(&json)?.as_bytes())?),
+                _ => formats::write_json(&json, stdout),
+            })
+        })
+        .await?;
+    }
+    let mut page = in_thread(move || timelines.page()).await?;
+    page.title = title.unwrap_or(page.title);
+    if format == Format::Markdown {
+        printer.print_markdown(&markdown::text(&page)).await
+    } else {
+        printer.print(&(), || page.text()).await
+    }
 }
 
 /// The observations, with a trace if calls are being lost. With `--trace`, it waits for a first failure.
@@ -206,12 +224,6 @@ async fn evidence<'a>(inquiry: &mut Inquiry<'a>) -> Result<(Survey<'a>, Answers)
     }
 }
 
-impl Collector<String> for BundleWriter<Vec<u8>> {
-    async fn take(&mut self, agent: &Agent, history: String) -> Result<Result<(), NoAnswer>> {
-        Ok(Ok(self.answer(&agent.node, &agent.addresses, &history)?))
-    }
-}
-
 /// The nodes and the words of a question about the past: deleted pods and the cause may have been anywhere.
 pub async fn everywhere(inquiry: &mut Inquiry<'_>) -> Result<(Vec<String>, Vec<String>)> {
     let first = inquiry.first_nodes().await?;
@@ -222,26 +234,20 @@ pub async fn everywhere(inquiry: &mut Inquiry<'_>) -> Result<(Vec<String>, Vec<S
     Ok((nodes, unique(words.chain(lasting))))
 }
 
-/// The histories of all nodes, as a bundle that goes back by `since`.
-async fn timelines(inquiry: &mut Inquiry<'_>, past: (&str, &str), since: &str) -> Result<String> {
+/// The findings of all nodes in the period `when`, and the question with the nodes that were asked.
+async fn parts(inquiry: &mut Inquiry<'_>, when: String) -> Result<(Vec<Part>, Answers)> {
     let (nodes, words) = everywhere(inquiry).await?;
-    let (question, mut survey) = (inquiry.question, inquiry.survey());
-    let mut bundle = BundleWriter::new(
-        Vec::new(),
-        &question.subject.to_string(),
-        words,
-        Some(since),
-    )?;
-    survey
-        .ask(
-            &inquiry.agents,
-            &nodes,
-            &Text::timeline(past, nodes.len()),
-            inquiry.limit(),
-            &mut bundle,
-        )
-        .await?;
-    Ok(String::from_utf8(bundle.finish(&survey.nodes().await)?)?)
+    let subjects: Result<Vec<Subject>, String> = words.iter().map(|word| word.parse()).collect();
+    let subjects = subjects.map_err(Error::msg)?;
+    let findings = Findings::new(when, &subjects, nodes.len());
+    let (parts, nodes) = inquiry.ask_about_the_past(&nodes, findings).await?;
+    let question = Answers {
+        subject: inquiry.question.subject.to_string(),
+        scope: subjects.into_iter().collect(),
+        nodes,
+        ..Answers::default()
+    };
+    Ok((parts, question))
 }
 
 /// The evidence for the faults that go on. A timeline is useful without it, so it is left out if it fails, if the subject is
@@ -256,13 +262,7 @@ async fn present(inquiry: &mut Inquiry<'_>) -> Option<Answers> {
     evidence(inquiry).await.ok().map(|(_, answers)| answers)
 }
 
-fn joined(bundle: &str, present: Option<&Answers>, complaint: Complaint) -> Result<Timelines> {
-    let mut bundle = Bundle::parse(bundle)?;
-    // They have arrived in any order.
-    bundle.answers.sort_by_key(|answer| answer.node);
-    let Evidence::Past(mut timelines) = saved::of_bundle(&bundle, None)? else {
-        bail!("the answers have no timeline");
-    };
+fn add_present(timelines: &mut Timelines, present: Option<&Answers>, complaint: Complaint) {
     if let Some(present) = present {
         timelines.add_present(present);
     }
@@ -271,5 +271,4 @@ fn joined(bundle: &str, present: Option<&Answers>, complaint: Complaint) -> Resu
         .and_then(|all| complaint.verdict(all).ok());
     let present = verdict.and_then(|verdict| verdict.sentences.into_iter().next());
     timelines.complaint = PastComplaint { complaint, present };
-    Ok(timelines)
 }

@@ -1,5 +1,10 @@
 //! JSON, YAML and Markdown.
 
+use std::{
+    io::{self, Write},
+    mem,
+};
+
 use anyhow::Result;
 use serde::Serialize;
 use tracer_model::text::{plain_json, printable};
@@ -10,9 +15,37 @@ use super::filter::plain;
 const MARKUP: &str = "\\`*_[]<>|~$#&";
 /// Forges notify the person behind `@name`, and a backslash does not prevent it.
 const AT: &str = "&#64;";
+/// The bytes of JSON that are written at once.
+const PIECE: usize = 64 << 10;
 
 pub fn json(value: &impl Serialize) -> Result<String> {
     Ok(plain_json(serde_json::to_string_pretty(value)? + "\n"))
+}
+
+/// Writes the text of [`json`] in pieces.
+pub fn write_json(value: &impl Serialize, out: &mut dyn Write) -> Result<()> {
+    let mut pieces = Pieces(Vec::new(), out);
+    serde_json::to_writer_pretty(&mut pieces, value).map_err(io::Error::from)?;
+    pieces.write_all(b"\n")?;
+    Ok(pieces.flush()?)
+}
+
+/// Collects JSON, and passes it on escaped. Each write must have whole characters.
+struct Pieces<'a>(Vec<u8>, &'a mut dyn Write);
+
+impl Write for Pieces<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.extend_from_slice(bytes);
+        if self.0.len() >= PIECE {
+            self.flush()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let text = String::from_utf8(mem::take(&mut self.0)).map_err(io::Error::other)?;
+        self.1.write_all(plain_json(text).as_bytes())
+    }
 }
 
 /// The same data as [`json`], with sorted keys as kubectl prints them.
@@ -100,6 +133,13 @@ mod tests {
             only_tables("![x](y) \\\\<img> @all"),
             "!\\[x\\](y) \\\\\\<img\\> &#64;all"
         );
+    }
+
+    #[test]
+    fn json_in_pieces_is_the_same_text() {
+        let (value, mut written) = (vec!["\u{202e}\u{1f600}\x1b"; PIECE / 4], Vec::new());
+        write_json(&value, &mut written).unwrap();
+        assert!(written.is_ascii() && written == json(&value).unwrap().as_bytes());
     }
 
     #[test]

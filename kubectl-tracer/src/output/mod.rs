@@ -58,14 +58,17 @@ pub fn to_stderr(text: &str) {
 /// Writes to stdout in another thread, so that Ctrl-C works while the reader is stuck.
 pub async fn print(text: String) -> Result<()> {
     announce();
-    let written = tokio::task::spawn_blocking(move || {
-        let mut stdout = io::stdout().lock();
-        stdout
-            .write_all(text.as_bytes())
-            .and_then(|()| stdout.flush())
-    });
-    match written.await? {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Exit(BROKEN_PIPE).into()),
+    let all = move |stdout: &mut dyn io::Write| Ok(stdout.write_all(text.as_bytes())?);
+    tokio::task::spawn_blocking(|| write(all)).await?
+}
+
+/// Lets `writer` write to stdout. It blocks.
+pub fn write(writer: impl FnOnce(&mut dyn io::Write) -> Result<()>) -> Result<()> {
+    let mut stdout = io::stdout().lock();
+    let written = writer(&mut stdout).and_then(|()| Ok(stdout.flush()?));
+    let is_closed = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
+    match written {
+        Err(error) if error.downcast_ref().is_some_and(is_closed) => Err(Exit(BROKEN_PIPE).into()),
         written => written.context("cannot write the output"),
     }
 }

@@ -12,7 +12,7 @@ fn answer_of_the_plugin_has_the_context() {
     let cluster = with_nodes(2);
     cluster.answer_with(|exec| {
         let json = match &*exec.arguments[0] {
-            "why" => json!({"node": exec.pod, "time": NOW, "since": NOW, "entries": []}),
+            "history" => json!({"node": exec.pod, "time": NOW, "since": NOW, "entries": []}),
             "doctor" => json!({"main_job_can_run": true, "version": "1", "kernel": "6", "hooks": [], "next": []}),
             _ => return quiet(exec),
         };

@@ -15,6 +15,7 @@ mod local;
 mod mcp;
 mod names;
 mod one_node;
+mod past;
 mod peers;
 mod record;
 mod several_nodes;

@@ -310,8 +310,8 @@ fn timelines_of_several_nodes_are_joined() {
     assert_eq!(
         cluster.execs()[..2],
         [
-            "n1: report --limit 256000 all",
-            "n1: why --since 2h --output json --observations=5592405"
+            "n1: history limit=33554432 since=2h observations=5592405 all",
+            "n1: report --limit 256000 all"
         ]
     );
     assert!(
@@ -335,7 +335,7 @@ fn a_moment_is_asked_on_all_nodes_and_sets_the_exit_code() {
     });
     let text = cluster.text("why -A --at 13:35 --fail-on sick");
     assert!(text.contains("13:35:00 UTC"), "{text}");
-    assert!(cluster.execs()[1].starts_with("n2: why --at 13:35"));
+    assert!(cluster.execs()[1].contains(" at=13:35 "));
     let stopped = cluster.run("why -A --at 13:35 --fail-on fails");
     assert_eq!(stopped.assert(3, "").stdout, text);
 }
@@ -358,29 +358,6 @@ fn past_calls_of_a_pod_are_summed_over_all_nodes() {
     for part in ["all pods of shop/web", "incomplete", "on n3", "1,200"] {
         assert!(text.contains(part), "{part}: {text}");
     }
-}
-
-#[test]
-fn an_agent_that_keeps_no_observations_is_asked_again_without_them() {
-    let cluster = with_nodes(2);
-    cluster.answer_with(|exec| {
-        if exec
-            .arguments
-            .iter()
-            .any(|of| of.starts_with("--observations"))
-        {
-            return Reply::new(String::new(), End::Code(2));
-        }
-        let entry =
-            json!({"time": "2026-01-01T11:30:00Z", "subject": exec.pod, "sentence": "it fails"});
-        let history = json!({"time": NOW, "since": "2026-01-01T00:00:00Z", "entries": [entry]});
-        Reply::new(format!("{history:#}\n"), End::Code(0))
-    });
-    let text = cluster.text("why -A --since 2h");
-    assert!(
-        text.contains("n1: it fails") && text.contains("n2: it fails"),
-        "{text}"
-    );
 }
 
 #[test]

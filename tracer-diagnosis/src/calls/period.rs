@@ -125,6 +125,13 @@ pub struct Answer {
     rows_omitted: usize,
 }
 
+impl Answer {
+    /// The number of rows that the node sends with the highest limit.
+    pub fn rows_available(&self) -> usize {
+        MOST_OF_NODE.min(self.rows.len().saturating_add(self.rows_omitted))
+    }
+}
+
 /// The calls between a workload and a peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Row {
@@ -321,6 +328,9 @@ impl View {
         wrap(&mut out, "", "  ", &head);
         for gap in &self.missing {
             wrap(&mut out, "  missing ", "          ", gap);
+        }
+        if self.rows.is_empty() && !self.complete {
+            return out + "\nNo such call was found, but the answer is incomplete.\n";
         }
         if self.rows.is_empty() {
             return out + "\nNo such call is stored for this period.\n";

@@ -25,7 +25,7 @@ pub struct History {
     pub findings: Vec<PastFinding>,
     /// The pod that was asked for.
     pub pod: Option<String>,
-    /// The answer.
+    /// The answer, without its entries.
     answer: FindingHistory,
 }
 
@@ -78,7 +78,7 @@ impl PastFinding {
 
 impl History {
     /// Reads the times.
-    pub fn new(answer: FindingHistory, pod: Option<&str>) -> Result<Self> {
+    pub fn new(mut answer: FindingHistory, pod: Option<&str>) -> Result<Self> {
         let time = |time: Time| time.known().context("a time in it is not RFC 3339 in UTC");
         let node = &answer.node;
         let subject = match pod {
@@ -87,8 +87,8 @@ impl History {
         };
         let mut findings: Vec<PastFinding> = Vec::new();
         let mut places = HashMap::new();
-        for entry in &answer.entries {
-            let entry = (time(entry.time)?, entry.clone());
+        for entry in std::mem::take(&mut answer.entries) {
+            let entry = (time(entry.time)?, entry);
             let (id, next) = (entry.1.finding, findings.len());
             if let Some(finding) = findings.get_mut(*places.entry(id).or_insert(next)) {
                 finding.entries.push(entry);
@@ -109,6 +109,7 @@ impl History {
                 .entries
                 .sort_by_key(|(time, entry)| (entry.change == Change::Ended, *time));
             upgrade::finding(finding);
+            finding.entries.shrink_to_fit();
         }
         let gaps = answer.gaps.iter();
         let gaps = gaps.map(|(start, end)| Ok([time(*start)?, time(*end)?]));
@@ -125,7 +126,11 @@ impl History {
             since: time(answer.since)?,
             gaps: gaps.collect::<Result<_>>()?,
             findings,
-            answer,
+            answer: FindingHistory {
+                open: Vec::new(),
+                witnesses: Vec::new(),
+                ..answer
+            },
         })
     }
 

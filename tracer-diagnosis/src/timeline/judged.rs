@@ -5,18 +5,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::time::SystemTime;
 
-use serde::Deserialize;
 use tracer_model::time::Time;
 use tracer_model::{
     history::{Change, Course, Entry, NAMED_PODS, PastObservation, PathChange, Severity, Ties},
     nodes::Nodes,
     observation::{LEAST_SHARE, Observation},
     question::{Scope, Subject},
-    recording::bundle,
     text::printable,
 };
 
 use super::history::{History, InChain, PRESENT, PastFinding};
+use super::part::Observed;
 use crate::cause_id::CauseId;
 use crate::causes::explanation::{Explanation, UNKNOWN};
 use crate::link::chain::Chain;
@@ -53,8 +52,8 @@ struct Cause {
     changed: Vec<PathChange>,
 }
 
-/// Revises the findings in the histories. `answers`: the texts that the histories were read from.
-pub(super) fn revise(histories: &mut [(String, History)], answers: &[bundle::Answer]) {
+/// Revises the findings in the histories.
+pub(super) fn revise(histories: &mut [(String, History)], answers: &[Observed]) {
     let mut causes: HashMap<Id, Vec<Ruling>> = HashMap::new();
     let mut chains: HashMap<Id, BTreeMap<usize, InChain>> = HashMap::new();
     for (verdict, nodes) in by_time(answers).into_values().enumerate() {
@@ -138,18 +137,12 @@ pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers
 }
 
 /// A node with the line of an observation.
-type Kept<'a> = (&'a bundle::Answer<'a>, String);
+type Kept<'a> = (&'a Observed, &'a str);
 
-fn by_time<'a>(answers: &'a [bundle::Answer<'a>]) -> BTreeMap<String, Vec<Kept<'a>>> {
-    #[derive(Default, Deserialize)]
-    #[serde(default)]
-    struct Text {
-        observations: Vec<PastObservation>,
-    }
-    let mut all: BTreeMap<String, Vec<Kept>> = BTreeMap::new();
+fn by_time(answers: &[Observed]) -> BTreeMap<&str, Vec<Kept<'_>>> {
+    let mut all: BTreeMap<&str, Vec<Kept>> = BTreeMap::new();
     for answer in answers {
-        let text: Text = serde_json::from_str(answer.text).unwrap_or_default();
-        for PastObservation { time, observation } in text.observations {
+        for PastObservation { time, observation } in &answer.observations {
             let nodes = all.entry(time).or_default();
             // A restarted agent may repeat a time.
             if nodes.last().is_none_or(|(of, _)| of.node != answer.node) {
@@ -164,7 +157,7 @@ fn by_time<'a>(answers: &'a [bundle::Answer<'a>]) -> BTreeMap<String, Vec<Kept<'
 fn judge(nodes: &[Kept]) -> Vec<(Id, InChain, Option<Ruling>)> {
     let read = |(answer, line): &Kept| {
         Some(Answer::new(
-            answer.node.to_owned(),
+            answer.node.clone(),
             answer.addresses.clone(),
             Observation::read_within(line, LEAST_SHARE).ok()?,
         ))

@@ -11,6 +11,7 @@ mod lines;
 pub mod markdown;
 pub mod moment;
 pub mod page;
+pub mod part;
 pub mod since;
 mod story;
 #[cfg(test)]

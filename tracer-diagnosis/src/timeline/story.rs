@@ -234,7 +234,7 @@ fn pods<'a>(member: &Member<'a>) -> impl Iterator<Item = &'a str> + use<'a> {
 }
 
 /// True if the subject is a client or a server of this finding.
-fn is_asked(member: &Member, scope: &Scope) -> bool {
+pub(super) fn is_asked(member: &Member, scope: &Scope) -> bool {
     let ties = member.ties();
     if member.finding.chains.contains_key(&PRESENT)
         || scope.has_node(member.node)
@@ -396,6 +396,7 @@ fn steps<'a>(
         step.entry = narrowed(&step.entry, step.node, scope);
     }
     steps.sort_by_key(|of| of.time);
+    steps.shrink_to_fit();
     steps
 }
 

@@ -1,15 +1,19 @@
 //! One timeline from the histories of several nodes.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::{Context as _, Result};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Serialize, Serializer, ser::SerializeSeq as _};
 use tracer_model::time::Time;
 use tracer_model::{
     history::{Change, Entry, NAMED_PODS, Severity},
     nodes::{NoAnswer, Nodes, Unanswered},
-    question::{Scope, Span, Subject},
+    question::{Scope, Span},
     recording::Bundle,
     text::printable,
 };
@@ -20,6 +24,7 @@ use super::{
     join::Member,
     judged, lines,
     page::Page,
+    part::{Omitted, Part},
     since,
     story::{self, Story},
     times::{date, minute, moment},
@@ -28,7 +33,7 @@ use super::{
 use crate::{
     Answers, Health,
     render::nodes::missing,
-    words::{list, rfc3339},
+    words::{counted, list, rfc3339},
 };
 
 /// The histories of the nodes that answered.
@@ -39,6 +44,8 @@ pub struct Timelines {
     /// The pod, if the question is about it alone.
     pod: Option<String>,
     histories: Vec<(String, History)>,
+    /// What each of them has left out.
+    omitted: Vec<Omitted>,
     range: [SystemTime; 2],
     /// The state by the same question about the present, if that was asked, and its doubts.
     present: Option<(Health, Vec<String>)>,
@@ -56,7 +63,7 @@ pub struct Json<'a> {
     /// The start of the time range.
     since: String,
     /// By the severity of the findings that have not ended, so any failure elsewhere gives `warning` here. Without such a finding it is
-    /// `fine` only if the verdict on the present is, and `unknown` if there is no such verdict.
+    /// `fine` only if the verdict on the present is. It is `unknown` if there is no such verdict, or if the field `unknown` has a line.
     health: Health,
     /// Those of the verdict on the present.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -64,9 +71,13 @@ pub struct Json<'a> {
     /// One for each line of the timeline.
     sentences: Vec<String>,
     /// One for each fault.
-    stories: Vec<Story<'a>>,
+    #[serde(serialize_with = "each")]
+    #[schemars(with = "Vec<Story<'a>>")]
+    stories: Arc<Vec<Story<'a>>>,
     /// For each story: one `started`, any number of `changed`, and one `ended` if it is over.
-    findings: Vec<NodeEntry<'a>>,
+    #[serde(serialize_with = "entries_by_time")]
+    #[schemars(with = "Vec<NodeEntry<'a>>")]
+    findings: (Arc<Vec<Story<'a>>>, SystemTime),
     /// With `--error` or `--to`: the stories that may fit.
     #[serde(skip_serializing_if = "Option::is_none")]
     complaint: Option<Fitting>,
@@ -88,46 +99,51 @@ struct NodeEntry<'a> {
 
 impl Timelines {
     /// Reads the answers of the bundle. `question` has the rest of it.
-    pub fn of(bundle: &Bundle, since: &str, question: Answers) -> Result<Self> {
+    pub fn of(bundle: &Bundle, since: &str, mut question: Answers) -> Result<Self> {
         let since: Span = (since.parse().ok()).context("its `since` is no duration")?;
+        let mut parts = Vec::new();
+        for answer in &bundle.answers {
+            let (node, addresses) = (answer.node.to_owned(), answer.addresses.clone());
+            if let Some(part) = Part::read(node, addresses, answer.text) {
+                parts.push(part);
+            } else {
+                bundle.check_malformed(answer)?;
+                let unanswered = Unanswered::new(answer.node, NoAnswer::Malformed);
+                question.nodes.unanswered.push(unanswered);
+            }
+        }
+        Self::new(parts, since.0, question)
+    }
+
+    /// Joins the parts of the nodes. `question` has the subject, and the nodes that were asked.
+    pub fn new(parts: Vec<Part>, since: Duration, question: Answers) -> Result<Self> {
         let Answers {
             subject,
             scope,
-            mut nodes,
+            nodes,
             ..
         } = question;
-        let mut histories = Vec::new();
-        for answer in &bundle.answers {
-            let history = serde_json::from_str(answer.text).map_err(Into::into);
-            let node = answer.node.to_owned();
-            if let Ok(history) = history.and_then(|answer| History::new(answer, None)) {
-                histories.push((node, history));
-            } else {
-                bundle.check_malformed(answer)?;
-                nodes
-                    .unanswered
-                    .push(Unanswered::new(&node, NoAnswer::Malformed));
-            }
-        }
-        judged::revise(&mut histories, &bundle.answers);
+        let omitted = parts.iter().map(|part| part.omitted).collect();
+        let (mut histories, observed): (Vec<_>, Vec<_>) = (parts.into_iter())
+            .map(|part| ((part.observed.node.clone(), part.history), part.observed))
+            .unzip();
+        judged::revise(&mut histories, &observed);
         let mut times: Vec<SystemTime> = histories.iter().map(|(_, of)| of.now).collect();
         times.sort_unstable();
         // One clock may be wrong.
         let now = *times
             .get(times.len() / 2)
             .with_context(|| format!("no node has answered: {}", missing(&nodes).join("; ")))?;
-        let range = [now.checked_sub(since.0).unwrap_or(now), now];
+        let range = [now.checked_sub(since).unwrap_or(now), now];
         // A workload with one pod also stands for its earlier pods.
-        let is_workload = bundle
-            .about
-            .iter()
-            .any(|of| matches!(of.parse(), Ok(Subject::Workload(_))));
+        let pod = scope.only_pod().filter(|_| scope.is_one_pod());
         Ok(Self {
             subject,
-            pod: scope.only_pod().filter(|_| !is_workload).map(str::to_owned),
+            pod: pod.map(str::to_owned),
             nodes,
             scope,
             histories,
+            omitted,
             range,
             present: None,
             complaint: PastComplaint::default(),
@@ -137,7 +153,10 @@ impl Timelines {
     /// Adds what the same question about the present shows.
     pub fn add_present(&mut self, present: &Answers) {
         judged::add_present(&mut self.histories, present, self.range[1]);
-        self.present = present.verdict().ok().map(|of| (of.health, of.doubts));
+        self.present = present.verdict().ok().map(|of| match of.health {
+            Health::Fine if !of.is_complete => (Health::Unknown, of.doubts),
+            health => (health, of.doubts),
+        });
     }
 
     /// The histories lack the calls that may be harmless.
@@ -154,7 +173,17 @@ impl Timelines {
         story::all(members.collect(), &self.scope, self.pod.as_deref())
     }
 
-    fn unknown(&self) -> Vec<String> {
+    /// `15 findings on n1 and n2`, if nodes have left out findings of this kind.
+    fn left_out(&self, number: fn(&Omitted) -> u32) -> Option<String> {
+        let all = self.histories.iter().zip(self.omitted.iter().map(number));
+        let cut = all.filter(|(_, number)| *number > 0);
+        let sum: u64 = cut.clone().map(|(_, number)| u64::from(number)).sum();
+        let nodes: Vec<&String> = cut.map(|((node, _), _)| node).collect();
+        let findings = counted(sum, "finding", "findings");
+        (sum > 0).then(|| format!("{findings} on {}", list(nodes.iter())))
+    }
+
+    fn unknown(&self, stories: &[Story]) -> Vec<String> {
         let with = |lacks: &dyn Fn(&History) -> bool| -> Vec<&String> {
             let lacking = self.histories.iter().filter(|(_, history)| lacks(history));
             lacking.map(|(node, _)| node).collect()
@@ -170,6 +199,20 @@ impl Timelines {
         };
         let off = with(&is_off);
         let mut unknown = missing(&self.nodes);
+        if let Some(findings) = self.left_out(|omitted| omitted.asked) {
+            unknown.push(format!(
+                "what is in {findings}: they exceed the size limit of a timeline, so faults are missing \
+                 and totals may be too low. Ask about a shorter time or fewer pods"
+            ));
+        }
+        // Other findings can only add a cause to a story.
+        let others = self.left_out(|omitted| omitted.others);
+        if let Some(findings) = others.filter(|_| !stories.is_empty()) {
+            unknown.push(format!(
+                "whether a cause is in {findings} about other pods: they exceed the size limit of a \
+                 timeline. Ask about a shorter time"
+            ));
+        }
         if !partly.is_empty() {
             let nodes = list(partly.iter());
             unknown.push(format!(
@@ -190,13 +233,17 @@ impl Timelines {
         let [from, to] = self.range;
         let stories = self.stories();
         let blocks: Vec<_> = stories.iter().map(|of| lines::of(of, to, true)).collect();
-        let nothing = (blocks.is_empty() && self.doubts().is_empty())
-            .then(|| "tracer has no finding".to_owned());
+        let unknown = self.unknown(&stories);
+        let nothing = (blocks.is_empty() && self.doubts().is_empty()).then(|| {
+            let limit = if unknown.is_empty() {
+                ""
+            } else {
+                ", but the answer is incomplete"
+            };
+            format!("tracer has no finding{limit}")
+        });
         let doubts = self.doubts().iter().map(|line| format!("now: {line}"));
-        let unknown = self
-            .unknown()
-            .into_iter()
-            .map(|line| format!("cannot know {line}"));
+        let unknown = unknown.iter().map(|line| format!("cannot know {line}"));
         Page {
             title: format!(
                 "{}, {} {} to {} UTC",
@@ -219,19 +266,18 @@ impl Timelines {
 
     /// For programs.
     pub fn json(&self) -> Json<'_> {
-        let (stories, now) = (self.stories(), self.range[1]);
+        let (stories, now) = (Arc::new(self.stories()), self.range[1]);
         let worst = stories.iter().filter_map(|of| of.severity_now).max();
         let sentence = |(time, line)| printable(&format!("{} {line}", rfc3339(time))).into_owned();
-        let mut findings: Vec<_> = stories.iter().flat_map(|of| entries(of, now)).collect();
-        findings.sort_by_key(|finding| finding.entry.time);
+        let unknown = self.unknown(&stories);
         Json {
             subject: &self.subject,
             time: rfc3339(self.range[1]),
             since: rfc3339(self.range[0]),
             health: match (worst, &self.present) {
                 (Some(Severity::Critical), _) => Health::Sick,
-                (None, None | Some((Health::Unknown, _))) => Health::Unknown,
-                (None, Some((Health::Fine, _))) => Health::Fine,
+                (None, Some((Health::Fine, _))) if unknown.is_empty() => Health::Fine,
+                (None, None | Some((Health::Fine | Health::Unknown, _))) => Health::Unknown,
                 _ => Health::Warning,
             },
             doubts: self.doubts(),
@@ -240,13 +286,50 @@ impl Timelines {
                 .flat_map(|of| lines::of(of, now, true))
                 .map(sentence)
                 .collect(),
-            findings,
+            findings: (Arc::clone(&stories), now),
             complaint: Fitting::of(&self.complaint, &stories),
             stories,
-            unknown: self.unknown(),
+            unknown,
             nodes: &self.nodes,
         }
     }
+}
+
+impl Json<'_> {
+    /// The same as the answer about a moment.
+    #[must_use]
+    pub fn at(self, range: [SystemTime; 2]) -> Self {
+        let [since, time] = range.map(rfc3339);
+        Self {
+            time,
+            since,
+            ..self
+        }
+    }
+}
+
+fn each<S: Serializer>(stories: &Arc<Vec<Story>>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(stories.iter())
+}
+
+/// Makes the entries while they are written, because all of them would take as much memory as the stories.
+/// The stories are sorted by their starts, and no entry is earlier than the start of its story.
+fn entries_by_time<S: Serializer>(
+    (stories, now): &(Arc<Vec<Story>>, SystemTime),
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let (mut list, mut waiting) = (serializer.serialize_seq(None)?, BTreeMap::new());
+    for (number, story) in stories.iter().enumerate() {
+        let own = entries(story, *now).into_iter().enumerate();
+        waiting.extend(own.map(|(place, of)| ((of.entry.time, number, place), of)));
+        let next = stories.get(number + 1).map(|next| Time::millis(next.start));
+        while let Some(first) = waiting.first_entry()
+            && next.is_none_or(|next| first.key().0 <= next)
+        {
+            list.serialize_element(&first.remove())?;
+        }
+    }
+    list.end()
 }
 
 /// The entries of a story under its id: one start, its changes, and one end if it is over.

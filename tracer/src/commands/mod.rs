@@ -6,6 +6,7 @@ mod doctor;
 mod each;
 mod events;
 mod fetch;
+mod history;
 mod look;
 mod man;
 mod record;
@@ -125,6 +126,10 @@ fn run(cli: Cli) -> Result<ExitCode> {
         }
         Command::Past { words, agent } => {
             let answer = runtime()?.block_on(calls::past(agent.agent(&file), &words))?;
+            print((serde_json::to_string(&answer)? + "\n").as_bytes())?;
+        }
+        Command::History { words, agent } => {
+            let answer = runtime()?.block_on(history::run(&agent.agent(&file), &words))?;
             print((serde_json::to_string(&answer)? + "\n").as_bytes())?;
         }
         Command::Doctor(args) => {

@@ -99,7 +99,8 @@ async fn answer(config: &WhyConfig, saved: Option<Evidence>, stops: &mut bool) -
                     || gate.stops_since(present.as_ref(), from);
             }
             if config.output == WhyOutput::Json {
-                let observations = evidence::observations(config, span).await;
+                let observations =
+                    super::history::observations(&config.agent, span, config.observations).await;
                 return json(&since::json(&history, from, observations, &complaint));
             }
             let mut page = since::page(&history, from);

@@ -149,6 +149,16 @@ pub enum Command {
         #[command(flatten)]
         agent: PollArgs,
     },
+    /// Print this node's findings of a period, for `kubectl tracer why --since`
+    #[command(hide = true)]
+    History {
+        /// The period and the subject, such as since=2h namespace=shop
+        #[arg(value_name = "WORD", required = true)]
+        words: Vec<String>,
+        /// The agent.
+        #[command(flatten)]
+        agent: PollArgs,
+    },
     /// Print the completion script for a shell
     #[command(hide = true)]
     Completions {
@@ -544,7 +554,7 @@ pub struct WhyArgs {
     /// Output format: sentences, one JSON object or, for a timeline, Markdown tables [default: text]
     #[arg(long, short, value_enum, value_name = "FORMAT", env = "TRACER_OUTPUT")]
     pub output: Option<WhyOutput>,
-    /// With --since and --output json: add up to so many bytes of the evidence that the agent has kept, for kubectl tracer [default: 0]
+    /// With --since and --output json: add up to so many bytes of the evidence that the agent has kept [default: 0]
     #[arg(long, value_name = "BYTES", env = "TRACER_OBSERVATIONS")]
     pub observations: Option<usize>,
     /// URL of a Prometheus, Thanos or Mimir that scrapes the agents: print the timeline of all nodes; needs --since

@@ -2,23 +2,19 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, anyhow};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use anyhow::Result;
 use tracer_diagnosis::{
     Verdict,
     query::node_recording,
     timeline::{complaint::PastComplaint, history::History},
 };
-use tracer_model::{
-    history::{FindingHistory, PastObservation},
-    snapshot::Snapshot,
-};
+use tracer_model::snapshot::Snapshot;
 
 use crate::{
     client::Client,
     commands::{
         fetch::{LATE, PATIENCE, fetch, fetch_all},
-        look,
+        history, look,
     },
     config::WhyConfig,
 };
@@ -71,41 +67,16 @@ pub(super) async fn past_complaint(config: &WhyConfig) -> PastComplaint {
     PastComplaint { complaint, present }
 }
 
-/// Asks the agent for all that it has: what began before the time that is asked for may not be over by then.
+/// The history of the node, or of the pod.
 pub(super) async fn history(config: &WhyConfig) -> Result<History> {
-    let client = Client::new(config.agent.clone());
-    let mut path = "/api/v1/findings".to_owned();
     let pod = config.pod.as_ref();
     let pod = pod.map(|pod| format!("{}/{}", pod.namespace, pod.name));
-    if let Some(pod) = &pod {
-        path = format!("{path}?pod={}", utf8_percent_encode(pod, NON_ALPHANUMERIC));
-    }
-    let answer: FindingHistory = match client.get_json(&path).await {
-        Err(error) if error.is_not_found() => Err(anyhow!(
-            "the agent at {} is too old to know what was wrong before now: upgrade it to tracer {}; \
-                 `tracer events --since 1h` shows the failures that it still has",
-            config.agent,
-            env!("CARGO_PKG_VERSION")
-        ))?,
-        answer => answer?,
-    };
-    let history = History::new(answer, pod.as_deref())
-        .with_context(|| format!("the agent at {} sent a wrong answer", config.agent))?;
+    let history = history::read(&config.agent, pod.as_deref()).await?;
     // A name with a typing error has no history either.
     if let Some(pod) = config.pod.as_ref().filter(|_| history.findings.is_empty()) {
+        let client = Client::new(config.agent.clone());
         let snapshot: Snapshot = client.get_json("/api/v1/snapshot").await?;
         node_recording::find(&snapshot, pod)?;
     }
     Ok(history)
-}
-
-/// The evidence that the agent has kept in this time. An older agent keeps none, and a timeline is useful without it.
-pub(super) async fn observations(config: &WhyConfig, since: Duration) -> Vec<PastObservation> {
-    let (seconds, limit) = (since.as_secs(), config.observations);
-    if limit == 0 {
-        return Vec::new();
-    }
-    let path = format!("/api/v1/observations?since={seconds}s&limit={limit}");
-    let client = Client::new(config.agent.clone());
-    client.get_json(&path).await.unwrap_or_default()
 }
