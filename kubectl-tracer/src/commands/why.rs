@@ -131,7 +131,7 @@ async fn timeline(
         Some([start, _]) => format!("{}s", now.duration_since(start)?.as_secs() + 1),
         None => time.to_owned(),
     };
-    let Ok(Span(since)) = since.parse() else {
+    let Ok(Span(since)) = since.parse::<Span>() else {
         refuse!("--{flag} can go back at most 30d");
     };
     let (parts, question) = parts(inquiry, format!("{flag}={time}")).await?;

@@ -103,7 +103,7 @@ fn neighbours(history: &History, [from, to]: [SystemTime; 2]) -> Vec<(SystemTime
     let entries = others.flat_map(|finding| {
         let entries = finding.entries.iter();
         let entries = entries.filter(|(_, entry)| entry.change != Change::Changed);
-        entries.map(move |(time, entry)| (*time, Event::Entry(finding, entry)))
+        entries.map(move |(time, entry)| (*time, (finding, entry)))
     });
     let near = |(time, _): &(SystemTime, Event)| *time + NEAR >= from && *time < to + NEAR;
     let mut near: Vec<(SystemTime, Event)> = entries.filter(near).collect();

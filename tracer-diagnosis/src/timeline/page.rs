@@ -38,20 +38,6 @@ pub struct Row {
     pub is_detail: bool,
 }
 
-/// `a, b and c`.
-pub fn list<T: AsRef<str>>(parts: &[T]) -> String {
-    let mut out = String::new();
-    for (index, part) in parts.iter().enumerate() {
-        out += match index {
-            0 => "",
-            _ if index + 1 == parts.len() => " and ",
-            _ => ", ",
-        };
-        out += part.as_ref();
-    }
-    out
-}
-
 impl Page {
     /// For a terminal.
     pub fn text(&self) -> String {

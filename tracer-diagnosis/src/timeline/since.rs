@@ -20,14 +20,8 @@ use super::{
 };
 use crate::words::{seconds_between, span};
 
-/// What a line is about.
-#[derive(Debug)]
-pub enum Event<'a> {
-    /// An entry of a finding.
-    Entry(&'a PastFinding, &'a Entry),
-    /// Any other sentence.
-    Text(String),
-}
+/// An entry, and its finding.
+pub(super) type Event<'a> = (&'a PastFinding, &'a Entry);
 
 fn stories(history: &History, range: [SystemTime; 2]) -> Vec<Story<'_>> {
     let findings = history.findings_within(range);
@@ -113,7 +107,7 @@ pub fn page(history: &History, from: SystemTime) -> Page {
 }
 
 /// Times and what happened.
-pub fn table(heading: &'static str, rows: Vec<Row>) -> Table {
+pub(super) fn table(heading: &'static str, rows: Vec<Row>) -> Table {
     Table {
         heading,
         columns: ["time (UTC)", "what happened"],
@@ -122,7 +116,7 @@ pub fn table(heading: &'static str, rows: Vec<Row>) -> Table {
 }
 
 /// The lines in the order of time. `above`: the time whose date stands above them.
-pub fn rows(mut events: Vec<(SystemTime, Event)>, above: SystemTime) -> Vec<Row> {
+pub(super) fn rows(mut events: Vec<(SystemTime, Event)>, above: SystemTime) -> Vec<Row> {
     events.sort_by_key(|(time, _)| *time);
     let times = Times::new(events.iter().map(|(time, _)| *time));
     let mut last = date(above);
@@ -133,21 +127,20 @@ pub fn rows(mut events: Vec<(SystemTime, Event)>, above: SystemTime) -> Vec<Row>
         Row {
             date,
             left: times.show(*time),
-            right: sentence(*time, event, &times),
+            right: sentence(*time, *event, &times),
             is_detail: false,
         }
     };
     events.iter().map(row).collect()
 }
 
-fn sentence(time: SystemTime, event: &Event, times: &Times) -> String {
-    match event {
-        Event::Text(text) => text.clone(),
-        Event::Entry(finding, entry) if entry.change == Change::Ended => match finding.start {
-            Some(start) => format!("{} (began {})", entry.sentence, times.beside(start, time)),
-            None => entry.sentence.clone(),
-        },
-        Event::Entry(_, entry) => entry.summary(),
+fn sentence(time: SystemTime, (finding, entry): Event, times: &Times) -> String {
+    match (entry.change, finding.start) {
+        (Change::Ended, Some(start)) => {
+            format!("{} (began {})", entry.sentence, times.beside(start, time))
+        }
+        (Change::Ended, None) => entry.sentence.clone(),
+        _ => entry.summary(),
     }
 }
 

@@ -1,10 +1,9 @@
 //! `tracer why`: asks the agent what is wrong with its node or with one pod of it, now ([`now`]) or in the past
-//! ([`since`], [`moment`]), or a Prometheus what was wrong on all nodes ([`outbreaks`]), and prints the answer.
+//! ([`since`], [`moment`]), or a Prometheus what was wrong on all nodes ([`cluster`]), and prints the answer.
 //! Files ([`super::fetch::files`]) can take the place of the agent, with the evidence of one node or of several.
 
 mod cluster;
 mod evidence;
-mod outbreaks;
 mod trace;
 
 use std::{process::ExitCode, time::Duration};
@@ -77,7 +76,7 @@ async fn answer(config: &WhyConfig, saved: Option<Evidence>, stops: &mut bool) -
         let history = ClusterHistory::ask(cluster, span).await?;
         return match config.output {
             WhyOutput::Json => json(&history),
-            _ => Ok(shown(&outbreaks::page(&history), config.output)),
+            _ => Ok(shown(&history.page()?, config.output)),
         };
     }
     match config.time {

@@ -3,13 +3,23 @@
 //! The queries return a value only where a finding appears or disappears. So the size of the answers depends on how much
 //! happened, not on the number of nodes or the length of the time.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, bail};
 use futures_util::future::try_join_all;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
+use tracer_diagnosis::{
+    Answers,
+    timeline::{history::History, page::Page, part::Part, timelines::Timelines},
+    words::{list, span},
+};
+use tracer_model::{
+    history::{self, Course, Entry, FindingHistory, Ties},
+    question::{Scope, Subject},
+    time::Time,
+};
 
 use crate::config::WhyCluster;
 use crate::promql::{Api, Sample, Series};
@@ -17,9 +27,9 @@ use crate::promql::{Api, Sample, Series};
 /// Steps of a query. Each costs the server time and memory.
 const STEPS: u32 = 500;
 /// An agent reports a finding that long after its first failure.
-pub(super) const SETTLE: u64 = 5;
+const SETTLE: u64 = 5;
 /// A finding that is back within this time was never gone: its agent has restarted.
-pub(super) const CALM: Duration = Duration::from_mins(5);
+const CALM: Duration = Duration::from_mins(5);
 
 /// What all nodes have found.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -119,6 +129,115 @@ impl ClusterHistory {
             findings: findings(&series, to),
             warnings,
         })
+    }
+
+    /// The timeline of all nodes, with notes on how exact it is.
+    pub fn page(&self) -> Result<Page> {
+        let question = Answers {
+            subject: format!("all nodes of {}", self.prometheus),
+            scope: Scope::from_iter([Subject::All]),
+            ..Answers::default()
+        };
+        let since = self.to.duration_since(self.from)?;
+        let mut page = Timelines::new(self.parts()?, since, question)?.page();
+        page.notes.extend(self.warnings.iter().cloned());
+        if !self.findings.is_empty() {
+            page.notes.extend(self.notes());
+        }
+        Ok(page)
+    }
+
+    /// The findings as the histories of their nodes.
+    fn parts(&self) -> Result<Vec<Part>> {
+        // The server has a history too, which gives a timeline without findings its time.
+        let mut nodes = BTreeMap::from([(&self.prometheus, Vec::new())]);
+        for (finding, number) in self.findings.iter().zip(1..) {
+            let entries = finding.entries(number, [self.from, self.to]);
+            nodes.entry(&finding.node).or_default().push(entries);
+        }
+        let part = |(node, findings): (&String, Vec<[Entry; 2]>)| {
+            let is_open = |entry: &Entry| entry.change == history::Change::Changed;
+            let (open, entries) = findings.into_iter().flatten().partition(is_open);
+            let history = FindingHistory {
+                time: Time::micros(self.to),
+                since: Time::seconds(UNIX_EPOCH),
+                entries,
+                open,
+                ..FindingHistory::default()
+            };
+            Ok(Part::new(node.clone(), History::new(history, None)?))
+        };
+        nodes.into_iter().map(part).collect()
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let (late, interval) = (
+            self.accurate_to_seconds as f64,
+            self.scrape_interval_seconds,
+        );
+        let reason = if self.accurate_to_seconds > interval + SETTLE {
+            "a shorter --since is more exact".to_owned()
+        } else {
+            format!("Prometheus scrapes the agents every {interval} s")
+        };
+        let mut notes = vec![
+            format!("starts are up to {} late: {reason}", span(late)),
+            format!(
+                "ends are up to {} late: a finding ends after 5 min without a failure",
+                span(late + CALM.as_secs_f64())
+            ),
+        ];
+        let lost = self.findings.iter().filter(|finding| finding.is_lost);
+        let lost: Vec<String> = lost
+            .map(|of| format!("{} on {}", of.rule, of.node))
+            .collect();
+        if !lost.is_empty() {
+            let lost = list(lost.iter());
+            notes.push(format!(
+                "cannot know the end of {lost}: no more metrics came"
+            ));
+        }
+        notes
+    }
+}
+
+impl NodeFinding {
+    /// Its start, and its end or its latest state. Findings of one rule at the same time count as one fault.
+    fn entries(&self, number: u64, [from, to]: [SystemTime; 2]) -> [Entry; 2] {
+        let (rule, node) = (&self.rule, &self.node);
+        let start = Entry {
+            time: Time::millis(self.start.unwrap_or(from)),
+            finding: number,
+            headline: rule.clone(),
+            sentence: match self.start {
+                Some(_) => rule.clone(),
+                None => format!("{rule}, which began earlier"),
+            },
+            ..Entry::default()
+        };
+        // A finding without a known end would be joined with all later ones.
+        let fault = if self.is_lost {
+            format!("{rule} {node} {number}")
+        } else {
+            rule.clone()
+        };
+        let ties = Ties {
+            faults: [fault].into(),
+            ..Ties::default()
+        };
+        let last = Entry {
+            time: Time::millis(self.end.unwrap_or(to)),
+            change: match self.end {
+                Some(_) if !self.is_lost => history::Change::Ended,
+                _ => history::Change::Changed,
+            },
+            course: Some(Box::new(Course {
+                ties,
+                ..Course::default()
+            })),
+            ..start.clone()
+        };
+        [start, last]
     }
 }
 
@@ -271,6 +390,41 @@ mod tests {
     fn reference_of_the_json() {
         let command = "`tracer why --prometheus URL --since`";
         tracer_reference::schema::expect::<ClusterHistory>("prometheus-timeline", command);
+    }
+
+    #[test]
+    fn one_rule_on_many_nodes_is_one_story() {
+        let time = |clock: &str| Time::from(&*format!("2026-12-21T{clock}Z")).known();
+        let finding = |rule: &str, node: &str, start, end| NodeFinding {
+            rule: rule.into(),
+            node: node.into(),
+            start: time(start),
+            end: time(end),
+            is_lost: node == "n4",
+        };
+        let mut findings = vec![
+            finding("dns-slow", "n1", "", "12:10:00"),
+            finding("table-full", "n4", "12:20:00", "12:21:00"),
+            finding("table-full", "n3", "13:16:05", "14:20:00"),
+            finding("table-full", "n5", "13:18:35", "14:41:20"),
+        ];
+        findings.extend(
+            (6..1000).map(|n| finding("table-full", &format!("n{n}"), "13:40:00", "14:00:00")),
+        );
+        findings.push(finding("connects-fail", "n2", "14:41:30", ""));
+        let mut history = ClusterHistory {
+            prometheus: "http://p:9090".into(),
+            from: time("11:50:00").unwrap(),
+            to: time("14:50:00").unwrap(),
+            scrape_interval_seconds: 15,
+            accurate_to_seconds: 20,
+            findings,
+            warnings: Vec::new(),
+        };
+        insta::assert_snapshot!(history.page().unwrap().text());
+        tracer_reference::schema::assert_fits("prometheus-timeline", [&history]);
+        history.findings.clear();
+        assert_eq!(history.page().unwrap().notes, ["tracer has no finding"]);
     }
 
     #[test]

@@ -5,7 +5,6 @@ use std::cmp::Ordering;
 use tracer_model::text::printable;
 
 use super::node::{Node, NodeState};
-use super::ranking::Cluster;
 use super::reason::percent;
 use crate::config::NodeColumn;
 
@@ -33,13 +32,6 @@ impl NodeColumn {
 
     /// The text of a cell, in printable ASCII without spaces.
     pub(super) fn cell(self, node: &Node) -> String {
-        let share = |p: Option<f64>| {
-            p.map_or_else(
-                || "-".into(),
-                |p| percent(p).trim_end_matches('%').to_owned(),
-            )
-        };
-        let whole = |n: Option<f64>| n.map_or_else(|| "-".into(), |n| format!("{:.0}", n + 0.0)); // no "-0"
         match self {
             Self::Node => printable(&node.name).replace(' ', "_"),
             Self::Oddness => match node.state {
@@ -60,9 +52,12 @@ impl NodeColumn {
     }
 }
 
-/// The nodes in the order of a column, the oddest first among equals.
-pub(super) fn sorted(cluster: &Cluster, sort: NodeColumn) -> Vec<&Node> {
-    let mut rows: Vec<&Node> = cluster.nodes.iter().collect();
-    rows.sort_by(|a, b| sort.compare(a, b));
-    rows
+/// The cell for a percentage.
+pub(super) fn share(share: Option<f64>) -> String {
+    share.map_or_else(|| "-".into(), |share| percent(share).replace('%', ""))
+}
+
+/// The cell for a count.
+pub(super) fn whole(count: Option<f64>) -> String {
+    count.map_or_else(|| "-".into(), |count| format!("{:.0}", count + 0.0)) // no "-0"
 }

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use super::{columns::sorted, json, live, pods::NodePods, ranking::Cluster, text};
-use crate::config::NodeColumn;
+use super::{overview::overview, pods::NodePods, ranking::Cluster};
 use crate::promql::{self, Answers};
 use tracer_model::time::Time;
-use tracer_top::plain::assert_plain;
+use tracer_top::{overview::text::text, plain::assert_plain};
 
 const RANGE: Duration = Duration::from_mins(5);
 const BASE: &str = "http://prometheus:9090";
@@ -42,16 +41,10 @@ pub(crate) fn prometheus(bytes: &[u8]) -> bool {
     let name = node.map_or("n1", |node| node.name.as_str());
     let mut pods = NodePods::new(name, of_pods).expect("thirteen answers");
     pods.name_owners(of_owners);
-    let rows = sorted(&cluster, NodeColumn::default());
-    assert_plain(&text::nodes(BASE, RANGE, &cluster, &rows));
-    assert_plain(&text::pods(BASE, RANGE, node, &pods));
-    for json in [
-        json::nodes(BASE, RANGE, &cluster, &rows),
-        json::pods(BASE, RANGE, node, &pods),
-    ] {
-        serde_json::to_string(&json).expect("it is JSON");
+    for pods in [None, Some(&pods)] {
+        let overview = overview(BASE, RANGE, Time::default(), &cluster, pods);
+        assert_plain(&text(&overview));
+        tracer_top::live::fuzz::metrics(overview);
     }
-    let overview = live::overview(BASE, RANGE, Time::default(), &cluster, Some(&pods));
-    tracer_top::live::fuzz::metrics(overview);
     true
 }

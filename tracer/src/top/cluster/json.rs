@@ -89,13 +89,13 @@ struct Calls<'a> {
 }
 
 /// All nodes as one object.
-pub(super) fn nodes(base: &str, range: Duration, cluster: &Cluster, rows: &[&Node]) -> Value {
+pub(super) fn nodes(base: &str, range: Duration, cluster: &Cluster) -> Value {
     json!(AllNodes {
         prometheus: base,
         range_seconds: range.as_secs_f64(),
         shared: reason::alike(cluster, range),
         warnings: &cluster.warnings,
-        nodes: rows.iter().map(|node| row(node, range)).collect(),
+        nodes: cluster.nodes.iter().map(|node| row(node, range)).collect(),
     })
 }
 

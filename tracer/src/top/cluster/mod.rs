@@ -1,6 +1,6 @@
 //! `tracer top --prometheus`: all nodes of a cluster, the oddest first. A Prometheus has the figures ([`source`]).
-//! They are compared with each other ([`ranking`], [`score`]) and shown as text ([`text`]) or sent to the live view
-//! ([`live`]).
+//! They are compared with each other ([`ranking`], [`score`]), and become an [`overview`]. That is printed, or sent to the
+//! live view ([`live`]).
 
 mod columns;
 #[cfg(any(test, fuzzing))]
@@ -8,6 +8,7 @@ pub(super) mod fuzz;
 mod json;
 mod live;
 mod node;
+mod overview;
 mod peers;
 mod pods;
 mod queries;
@@ -15,17 +16,16 @@ mod ranking;
 mod reason;
 mod score;
 mod source;
-mod text;
 
 use anyhow::Result;
 use tokio::time::{MissedTickBehavior, interval};
-use tracer_model::text::plain_json;
+use tracer_model::{text::plain_json, time::Time};
 
-use self::columns::sorted;
+use self::overview::overview;
 use self::source::Source;
 use crate::config::{ClusterConfig, OutputFormat, TopConfig};
 use crate::output::{Output, Signals};
-use tracer_top::screen::terminal::is_interactive;
+use tracer_top::{overview::text::text, screen::terminal::is_interactive};
 
 /// Shows the live view on a terminal, else prints tables.
 pub(super) async fn run(
@@ -65,21 +65,19 @@ async fn print(config: &ClusterConfig, once: bool, source: &Source, output: &Out
 
 async fn one(config: &ClusterConfig, source: &Source) -> Result<String> {
     let (base, range) = (source.base(), source.range);
-    let cluster = source.cluster().await?;
-    let json = config.output == OutputFormat::Json;
-    let Some(name) = &config.node else {
-        let rows = sorted(&cluster, config.sort);
-        return Ok(if json {
-            plain_json(format!("{}\n", json::nodes(base, range, &cluster, &rows)))
-        } else {
-            text::nodes(base, range, &cluster, &rows)
-        });
+    let mut cluster = source.cluster().await?;
+    cluster.nodes.sort_by(|a, b| config.sort.compare(a, b));
+    let open = match &config.node {
+        Some(name) => Some((cluster.node(name, base)?, source.pods(name).await?)),
+        None => None,
     };
-    let node = cluster.node(name, base)?;
-    let pods = source.pods(name).await?;
-    Ok(if json {
-        plain_json(format!("{}\n", json::pods(base, range, Some(node), &pods)))
-    } else {
-        text::pods(base, range, Some(node), &pods)
-    })
+    if config.output == OutputFormat::Text {
+        let pods = open.as_ref().map(|(_, pods)| pods);
+        return Ok(text(&overview(base, range, Time::now(), &cluster, pods)));
+    }
+    let json = match &open {
+        Some((node, pods)) => json::pods(base, range, Some(node), pods),
+        None => json::nodes(base, range, &cluster),
+    };
+    Ok(plain_json(format!("{json}\n")))
 }
