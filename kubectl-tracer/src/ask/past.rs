@@ -19,7 +19,7 @@ use super::{
     requests::{Call, Failure, Request, stdout},
     survey::{Collector, Limit},
 };
-use crate::agents::Agent;
+use crate::{agents::Agent, question::unique};
 
 /// The size of the findings in a timeline. The plugin's memory is about three times as large.
 const FINDINGS: usize = 96 << 20;
@@ -157,6 +157,16 @@ impl<A> Collector<(A, usize)> for Latest<A> {
 }
 
 impl Inquiry<'_> {
+    /// The nodes and the words of a question about the past: deleted pods and the cause may have been anywhere.
+    pub async fn everywhere(&mut self) -> Result<(Vec<String>, Vec<String>)> {
+        let first = self.first_nodes().await?;
+        self.agents.find_all().await?;
+        let nodes = unique(first.into_iter().chain(self.agents.nodes()));
+        let words = self.question.words().into_iter();
+        let lasting = self.question.subject.lasting_word();
+        Ok((nodes, unique(words.chain(lasting))))
+    }
+
     /// The answers in the order of their nodes' names, and who did not answer.
     pub async fn ask_about_the_past<Q: Limited>(
         &self,

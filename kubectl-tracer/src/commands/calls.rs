@@ -6,7 +6,7 @@ use anyhow::Result;
 use tracer_diagnosis::calls::{at::When, period, text, to::To, view::View};
 use tracer_model::{owner::workload_by_name, text::printable};
 
-use super::{answer::Printer, each, why::everywhere};
+use super::{answer::Printer, each};
 use crate::{
     args::{Args, Format},
     ask::{Inquiry, judge::judge, past::Calls},
@@ -90,7 +90,7 @@ pub async fn run(mut inquiry: Inquiry<'_>) -> Result<()> {
 
 /// The calls of a period. `when` is the word of a [`When`].
 async fn past(inquiry: &mut Inquiry<'_>, when: String, to: Option<&To>) -> Result<period::View> {
-    let (mut nodes, mut words) = everywhere(inquiry).await?;
+    let (mut nodes, mut words) = inquiry.everywhere().await?;
     let question = inquiry.question;
     if matches!(question.subject, Subject::Node(_)) {
         nodes = question.nodes();

@@ -35,7 +35,6 @@ use crate::{
         self, formats,
         progress::{self, Progress},
     },
-    question::unique,
 };
 
 /// Least time between two questions while no call has failed yet.
@@ -224,19 +223,9 @@ async fn evidence<'a>(inquiry: &mut Inquiry<'a>) -> Result<(Survey<'a>, Answers)
     }
 }
 
-/// The nodes and the words of a question about the past: deleted pods and the cause may have been anywhere.
-pub async fn everywhere(inquiry: &mut Inquiry<'_>) -> Result<(Vec<String>, Vec<String>)> {
-    let first = inquiry.first_nodes().await?;
-    inquiry.agents.find_all().await?;
-    let nodes = unique(first.into_iter().chain(inquiry.agents.nodes()));
-    let words = inquiry.question.words().into_iter();
-    let lasting = inquiry.question.subject.lasting_word();
-    Ok((nodes, unique(words.chain(lasting))))
-}
-
 /// The findings of all nodes in the period `when`, and the question with the nodes that were asked.
 async fn parts(inquiry: &mut Inquiry<'_>, when: String) -> Result<(Vec<Part>, Answers)> {
-    let (nodes, words) = everywhere(inquiry).await?;
+    let (nodes, words) = inquiry.everywhere().await?;
     let subjects: Result<Vec<Subject>, String> = words.iter().map(|word| word.parse()).collect();
     let subjects = subjects.map_err(Error::msg)?;
     let findings = Findings::new(when, &subjects, nodes.len());

@@ -51,7 +51,7 @@ impl<'a> Rows<'a> {
         Self {
             pasts: pasts.collect(),
             flows: flows.map(|of| (&*of.pod, of)).collect(),
-            connects: (snapshot.connects_by_server.iter().flatten())
+            connects: (snapshot.connects_by_server.iter())
                 .map(|of| (&*of.pod, of))
                 .collect(),
         }

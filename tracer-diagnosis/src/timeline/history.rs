@@ -128,7 +128,6 @@ impl History {
             findings,
             answer: FindingHistory {
                 open: Vec::new(),
-                witnesses: Vec::new(),
                 ..answer
             },
         })

@@ -123,7 +123,6 @@ impl Question {
             None => [history.now - self.since, history.now],
         };
         history.findings.retain(|finding| finding.is_within(range));
-        history.witnesses.retain(|witness| witness.is_within(range));
         let mut omitted = Omitted::default();
         cut(&mut history, &self.scope, self.limit, &mut omitted);
         Ok(Answer {
@@ -182,11 +181,9 @@ fn size(finding: &PastFinding) -> usize {
 /// Keeps the findings that matter most: those of the subject, then those that go on, then the worst, then the latest.
 /// Adds the others to `omitted`, and returns the size of what is kept.
 fn cut(history: &mut History, scope: &Scope, limit: usize, omitted: &mut Omitted) -> usize {
-    let findings = history.findings.len();
-    let all = history.findings.iter().chain(&history.witnesses);
-    let ranked = all.enumerate().map(|(place, finding)| {
+    let ranked = history.findings.iter().enumerate().map(|(place, finding)| {
         let member = Member::of(history.node(), finding, history.now);
-        let is_asked = place < findings && is_asked(&member, scope);
+        let is_asked = is_asked(&member, scope);
         let rank = (finding.end().is_none(), member.severity, member.last);
         (is_asked, rank, place, size(finding))
     });
@@ -205,10 +202,8 @@ fn cut(history: &mut History, scope: &Scope, limit: usize, omitted: &mut Omitted
         }
     }
     let mut is_kept = is_kept.into_iter();
-    for list in [&mut history.findings, &mut history.witnesses] {
-        list.retain(|_| is_kept.next() == Some(true));
-        list.shrink_to_fit();
-    }
+    history.findings.retain(|_| is_kept.next() == Some(true));
+    history.findings.shrink_to_fit();
     kept
 }
 

@@ -27,8 +27,7 @@ fn calls(result: &'static str, [failed, answered]: [u64; 2], fields: [&Value; 2]
 
 /// One in five connects times out.
 fn some_fail(past: Option<Box<Past>>) -> Scene {
-    calls("timeout", [10, 40], [NONE; 2])
-        .with(|snapshot| snapshot.flows[0].past = past)
+    calls("timeout", [10, 40], [NONE; 2]).with(|snapshot| snapshot.flows[0].past = past)
 }
 
 fn period(second: u64, failed: u64, answered: u64) -> Period {
@@ -116,7 +115,7 @@ fn the_text_says_once_that_the_past_is_missing() {
     for (scene, times) in [
         (some_fail(None), 1),
         (two_rows, 1),
-        (some_fail(Some(steady)), 0),
+        (some_fail(Some(steady.into())), 0),
     ] {
         for verdict in [scene.pod("cart"), scene.node()] {
             let text = tracer_diagnosis::render::text::text(&verdict);

@@ -10,7 +10,7 @@ use tracer_diagnosis::{
         REQUESTS_FAILED, SERVED_FAILED, Words,
     },
 };
-use tracer_model::{event::FailureKind, past::Transport};
+use tracer_model::{event::FailureKind, past::Transport, snapshot::Part};
 
 pub const UNRESOLVED: Words = ("lookup got no address", "lookups got no address");
 
@@ -97,7 +97,7 @@ pub fn is_in_table(evidence: &Evidence, symptom: &Symptom) -> bool {
     match symptom.what {
         What::Unresolved => true,
         What::Counted(FailureKind::Connect(_) | FailureKind::Dns(_)) | What::Established(_) => {
-            evidence.counters.snapshot.connects_by_server.is_some()
+            !evidence.counters.snapshot.lacks(Part::Connects)
         }
         _ => false,
     }

@@ -203,10 +203,10 @@ fn the_recorded_findings_have_their_rows() {
     let (mut compared, mut missing) = (0, Vec::new());
     for (_, path) in recordings::all() {
         for (name, snapshot, failures) in recorded::nodes(&path) {
-            let (Some(connects), Some(flows)) = (&snapshot.connects_by_server, &snapshot.flows)
-            else {
+            if snapshot.lacks(tracer_model::snapshot::Part::Connects) {
                 continue;
-            };
+            }
+            let (connects, flows) = (&snapshot.connects_by_server, &snapshot.flows);
             let connects = connects
                 .iter()
                 .map(|of| row(&of.pod, CONNECTS_FAILED, Peer::address(of.called, false)));
@@ -217,7 +217,7 @@ fn the_recorded_findings_have_their_rows() {
                     Peer::address(of.called()?, of.via_proxy),
                 ))
             });
-            let lookups = snapshot.lookups_by_server.iter().flatten();
+            let lookups = snapshot.lookups_by_server.iter();
             let lookups =
                 lookups.map(|of| row(&of.pod, LOOKUPS_FAILED, Peer::address(of.server, false)));
             let rows: Vec<Row> = connects.chain(requests).chain(lookups).collect();
