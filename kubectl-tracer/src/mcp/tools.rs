@@ -236,7 +236,7 @@ fn verdict() -> Value {
             "hit": texts("Who is hit, and how often"),
             "pods": texts("NAMESPACE/NAME"),
             "hop": text("Where the path is broken"),
-            "weight": text("node, elsewhere or omen (an early warning); noted (calls fail, but no fact shows an outage); past needs no action"),
+            "weight": text("node, elsewhere or omen (an early warning); few (calls fail, but no fact shows an outage); past needs no action"),
             "since": text("The first failure, RFC 3339"),
             "over": flag("True if the failures have stopped"),
             "changed": list("What changed shortly before", &line),

@@ -139,7 +139,7 @@ fn compare(verdict: &Value, expected: &[&[&str]]) -> Result<(), String> {
     }
     // Failures that show no outage may stand beside them.
     let findings = verdict["findings"].as_array().into_iter().flatten();
-    let is_fault = |finding: &&Value| finding["weight"] != "past" && finding["weight"] != "noted";
+    let is_fault = |finding: &&Value| finding["weight"] != "past" && finding["weight"] != "few";
     ensure(findings.filter(is_fault).count() <= expected.len(), || {
         fault(format!("expected {} findings", expected.len()))
     })
@@ -221,7 +221,7 @@ impl Case<'_> {
             let first = &verdict["findings"][0];
             let id = format!("[{}]", first["cause"].as_str().unwrap_or_default());
             ensure(
-                id == cause && (first["weight"] == "past" || first["weight"] == "noted"),
+                id == cause && (first["weight"] == "past" || first["weight"] == "few"),
                 || verdict.to_string(),
             )
             .map(|()| verdict)

@@ -35,7 +35,7 @@ pub enum Weight {
     #[serde(rename = "past")]
     Harmless,
     /// Calls or packets fail, and no fact shows an outage.
-    #[serde(alias = "few")]
+    #[serde(rename = "few")]
     Noted,
     /// Something fails, and this node works as it should.
     Elsewhere,

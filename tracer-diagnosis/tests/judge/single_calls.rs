@@ -57,7 +57,8 @@ fn scans_monitors_restarts_and_rollouts_stay_quiet() {
         .closed_seconds = Some(0.3);
     let mut local = refused(&[60], "", true);
     std::sync::Arc::make_mut(&mut local.events[0].common).pod = "(host)/kubelet.service".into();
-    for (name, scene) in [
+    #[expect(clippy::useless_vec, reason = "an array is too large for the stack")]
+    for (name, scene) in vec![
         ("probe whose own event is still to come", local),
         ("scan", from_outside("netfilter_drop", (78..84).zip(40..))),
         ("monitor", refused(&[20, 35, 50], "0.0.0.0:8080", true)),

@@ -67,7 +67,7 @@ impl Host<'_> {
         self.expect(cause, &[]);
         let verdict = self.verdict();
         assert_eq!(verdict["health"], "warning", "{verdict:#}");
-        assert_eq!(verdict["findings"][0]["weight"], "noted", "{verdict:#}");
+        assert_eq!(verdict["findings"][0]["weight"], "few", "{verdict:#}");
     }
 
     /// Expects that no finding of the pod contains these words. Pass them in lower case.

@@ -109,7 +109,7 @@ pub fn outcome(cell: &Cell, verdict: &Value) -> Outcome {
     };
     let findings = elements(&verdict["findings"]).iter().filter(is_own);
     let findings: Vec<&Value> = findings
-        .filter(|finding| !matches!(text(&finding["weight"]), "noted" | "past" | "harmless"))
+        .filter(|finding| !matches!(text(&finding["weight"]), "few" | "past" | "harmless"))
         .collect();
     let headlines = findings.iter().map(|finding| {
         format!(

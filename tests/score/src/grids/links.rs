@@ -338,7 +338,7 @@ impl Cell {
     fn grade(&self, verdict: &Value) -> Outcome {
         let findings: Vec<&Value> = elements(&verdict["findings"])
             .iter()
-            .filter(|finding| !matches!(text(&finding["weight"]), "noted" | "past"))
+            .filter(|finding| !matches!(text(&finding["weight"]), "few" | "past"))
             .filter(|finding| !self.is_of_earlier_cell(finding))
             .collect();
         let headlines: Vec<&str> = findings

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The values of a finding's `weight` that have the severity `info`.
-const HARMLESS: [&str; 2] = ["noted", "past"];
+const HARMLESS: [&str; 2] = ["few", "past"];
 /// Limits the disk space of a long run.
 const MAX_RECORDINGS: usize = 50;
 
@@ -180,13 +180,13 @@ mod tests {
                 "pods": ["a-shop/web-5d8f-x2x7z", "a-shop/web-5d8f-9kq4c"],
             }]})
         };
-        assert!(wrong_in(&verdict("fine", "noted")).is_empty());
+        assert!(wrong_in(&verdict("fine", "few")).is_empty());
         assert_eq!(
             wrong_in(&verdict("fine", "elsewhere")),
             [("port-closed (connects-fail) of web".to_owned(), "refused")]
         );
         assert_eq!(wrong_in(&verdict("sick", "past")).len(), 1);
-        let mut warning = verdict("warning", "noted");
+        let mut warning = verdict("warning", "few");
         assert_eq!(wrong_in(&warning).len(), 1);
         warning["doubts"] = json!(["2 of 9 calls did not succeed."]);
         assert!(wrong_in(&warning).is_empty());
