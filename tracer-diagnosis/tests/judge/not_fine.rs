@@ -105,7 +105,7 @@ fn a_server_that_hangs_is_fine_in_no_question() {
     }
 }
 
-/// Error answers have no events in a question about many pods.
+/// Their events may be lost.
 #[test]
 fn error_answers_alone_reach_a_question_about_the_cluster() {
     let mut answers = outage("logins-refused");
@@ -122,7 +122,8 @@ fn error_answers_alone_reach_a_question_about_the_cluster() {
     }
     let verdict = ask(&answers, &["all"]);
     assert_eq!(verdict.health, Health::FailsElsewhere, "{}", text(&verdict));
-    assert_eq!(super::causes(&verdict), ["login-refused"]);
+    // Without events, nothing shows that both ends have counted the same logins.
+    assert_eq!(super::causes(&verdict), ["login-refused"; 2]);
 }
 
 /// One flow of `shop/cart`, in which so many of 400 calls get an error. `past`: `None` without a rise, or whether the clean

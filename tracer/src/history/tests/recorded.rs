@@ -289,7 +289,7 @@ fn both_ends_of_a_fault_have_the_same_subject() {
 #[test]
 fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
     for (name, has_own_finding) in [
-        ("between-listens_on_localhost", true),
+        ("between-listens_on_localhost", false),
         ("kubeskoop-no_listen_port", false),
         ("nika-dns_port_blocked", true),
         ("nika-k8s_coredns_isolated", true),
