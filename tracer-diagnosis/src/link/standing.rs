@@ -16,6 +16,7 @@ use tracer_model::{
 
 use crate::cause_id::Trait;
 use crate::causes::explanation::{Blame, Certainty, Explanation};
+use crate::causes::server_pod::port_closed::OTHER_PORT;
 use crate::evidence::traffic::errors::{Errors, Problem};
 use crate::evidence::{Evidence, Failure, lifecycle::Life};
 use crate::symptoms::{Group, Symptom, What, count::Count};
@@ -100,6 +101,13 @@ pub fn expected<'a>(evidence: &Evidence<'a>, symptom: &Symptom) -> Option<&'a st
 fn fact(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Option<Fact> {
     // Nothing shows that these connections have lost a call, or that their caller expects them to work.
     if symptom.mostly(Failure::may_be_idle_close) || may_be_provoked(evidence, symptom) {
+        return None;
+    }
+    // Anybody can try a port that a working pod does not have. That is the server's fault only if a Service sends calls there.
+    if symptom.what == What::Packets
+        && cause.id == OTHER_PORT
+        && !evidence.is_endpoint(symptom.server)
+    {
         return None;
     }
     if let Some(rise) = symptom.past.and_then(|past| past.fails_more) {

@@ -20,7 +20,7 @@ const IN_FULL: usize = 5;
 /// So many get at least their headline, who is hit, and a command.
 const SHOWN: usize = 20;
 /// So many of those may be findings that show no outage.
-const NOTED: usize = 5;
+const NOTED: usize = 3;
 
 /// A longer block leaves out its details, unless the text is wide.
 const BLOCK_LINES: usize = 12;

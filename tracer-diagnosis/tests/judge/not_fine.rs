@@ -114,6 +114,10 @@ fn error_answers_alone_reach_a_question_about_the_cluster() {
         flows.retain(|of| of.pod.starts_with("trial/") && of.traffic.failed() == 0);
         let (mut snapshot, _) = recordings::load("fine");
         (snapshot.node, snapshot.flows) = (observation.snapshot.node.clone(), flows);
+        // Without them, the server takes its client for an unknown caller.
+        snapshot
+            .addresses
+            .clone_from(&observation.snapshot.addresses);
         *observation = Observation::whole(Recording {
             snapshot,
             events: Vec::new(),
@@ -181,7 +185,7 @@ fn errors_that_a_scanner_provokes_are_a_warning() {
         (("tls_to_plain", 0), 400, None),
         (("http_status", 400), 300, Some(false)),
         (("http_status", 429), 400, Some(false)),
-        (("server_alert", 40), 200, Some(false)),
+        (("tls_server_alert", 40), 200, Some(false)),
     ] {
         has_finding_in_every_view(&with_errors("server", error, count, past), Health::Warning);
     }

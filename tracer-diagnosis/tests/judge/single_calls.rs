@@ -50,7 +50,7 @@ fn one_call_from_outside_shows_its_cause_at_its_server() {
 }
 
 #[test]
-fn scans_monitors_restarts_and_rollouts_stay_quiet() {
+fn scans_monitors_restarts_and_rollouts_are_no_fault() {
     let mut ending = refused(&[50], "", true);
     std::sync::Arc::make_mut(&mut ending.events[0].rare)
         .port
@@ -61,12 +61,18 @@ fn scans_monitors_restarts_and_rollouts_stay_quiet() {
     for (name, scene) in vec![
         ("probe whose own event is still to come", local),
         ("scan", from_outside("netfilter_drop", (78..84).zip(40..))),
-        ("monitor", refused(&[20, 35, 50], "0.0.0.0:8080", true)),
+        (
+            "monitor",
+            refused(&[20, 25, 30, 35, 40, 45, 50], "0.0.0.0:8080", true),
+        ),
         ("restart", refused(&[50], "", false)),
         ("rollout", ending),
         ("one lost SYN", from_outside("qdisc_drop", [(80, 50)])),
     ] {
-        assert_eq!(scene.pod("web").findings, [], "{name}");
+        let verdict = scene.pod("web");
+        let is_refused = matches!(name, "monitor" | "restart" | "rollout");
+        assert!(verdict.has_no_fault(), "{name}");
+        assert_eq!(verdict.findings.len(), usize::from(is_refused), "{name}");
     }
 }
 

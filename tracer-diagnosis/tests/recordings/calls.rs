@@ -193,7 +193,7 @@ fn a_few_failures_at_each_of_many_servers_add_up() {
         );
         assert_eq!(
             (all.verdict().unwrap().health, failed(&all)),
-            (Health::Warning, 120)
+            (Health::FailsElsewhere, 120)
         );
         let few = json!({"outcomes": {outcome: 1, "answered": 99}, "answers": 99});
         let few = with_flows(30, &few, are_events_lost);
