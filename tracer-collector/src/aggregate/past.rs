@@ -16,15 +16,13 @@ use tracer_model::{
     past::{Counts, Past, Transport},
 };
 
-use self::row::Row;
 pub use self::{
     failed::{Called, FailedCalls},
     peer::Peer,
     row::{Sum, Wait},
 };
+use self::{peer::MOST_ROWS, row::Row};
 
-/// Most rows of a workload for each of these: its clients, its servers, and its names.
-const MOST_ROWS: usize = 256;
 /// Most bytes of all rows. Above it, those that were not used for the longest time are removed.
 const MOST_BYTES: usize = 7_680 << 10;
 /// A workload that has its most rows loses those without a call for so many seconds.

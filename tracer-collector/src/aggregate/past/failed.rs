@@ -5,7 +5,7 @@ use std::{collections::HashMap, net::SocketAddr};
 
 use tracer_model::owner::Owner;
 
-use super::{MOST_ROWS, Peer};
+use super::peer::{MOST_ROWS, Peer};
 
 /// Which calls of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

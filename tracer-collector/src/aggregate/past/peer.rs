@@ -5,6 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use tracer_model::{flow::Side, past::Transport};
 
+/// Most rows of a workload for each of these: its clients, its servers, and its names.
+pub(super) const MOST_ROWS: usize = 256;
+
 /// The other end of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -26,7 +26,11 @@ fn samples() -> Vec<(String, Raw)> {
         if let Ok(entries) = fs::read_dir(&path) {
             open.extend(entries.map(|entry| entry.unwrap().path()));
         } else if path.extension().is_some_and(|end| end == "recording") {
-            samples.push((name, raw(&read("recording"))));
+            let text = read("recording");
+            // Its pseudonyms would be chosen again.
+            if !text.contains(r#""redacted":true"#) {
+                samples.push((name, raw(&text)));
+            }
         } else if path.extension().is_some_and(|end| end == "ndjson") {
             let raw = Raw {
                 snapshot: read("json"),
