@@ -58,6 +58,15 @@ fn figure(number: u64) -> String {
     }
 }
 
+/// A lower limit, likewise.
+fn at_least(number: u64) -> String {
+    match number {
+        ..10_000 => format!("{}+", count(number)),
+        10_000..10_000_000 => format!("{}k+", number / 1000),
+        _ => format!("{}M+", number / 1_000_000),
+    }
+}
+
 fn bytes(number: u64) -> String {
     let mut value = number as f64;
     for unit in ["B", "kB", "MB", "GB", "TB"] {
@@ -216,13 +225,13 @@ impl Table {
                 text::seconds(time)
             }
         });
-        let more = if row.sampled { "+" } else { "" };
+        let calls: fn(u64) -> String = if row.sampled { at_least } else { figure };
         let cells = [
             protocol.to_owned(),
             cell(row.open, figure),
-            cell(row.answered, figure) + more,
+            cell(row.answered, calls),
             cell(row.waiting, figure),
-            figure(row.failed.saturating_sub(row.given_up)) + more,
+            calls(row.failed.saturating_sub(row.given_up)),
             cell(row.seen.map(|_| row.given_up), figure),
             time.unwrap_or_else(|| "-".into()),
             cell(row.bytes_sent, bytes),

@@ -226,13 +226,19 @@ fn widen(all: &[Seen], sets: &mut Sets) {
 }
 
 /// Joins the faults of a pod that fails in the same way at many servers, if they have the same cause. Those without a cause join the
-/// largest of these groups. A fault with a large part of the pod's failures stays apart, so that a scan does not hide an outage.
+/// largest of these groups. A fault with a large part of the pod's failures at one address stays apart, so that a scan does not hide an
+/// outage. Addresses count, not faults, because earlier steps may have joined many of them already.
 fn join_many_servers(all: &[Seen], sets: &mut Sets) {
-    let mut sizes = vec![0_u64; all.len()];
+    // The failures of each fault at each address, and at its worst one.
+    let (mut at_address, mut worst) = (HashMap::<_, u64>::new(), vec![0_u64; all.len()]);
     let mut pods: BTreeMap<_, Vec<(usize, &Seen)>> = BTreeMap::new();
     for (place, seen @ Seen { symptom, cause, .. }) in all.iter().enumerate() {
         let root = sets.root(place);
-        sizes[root] = sizes[root].saturating_add(symptom.failed);
+        if !symptom.is_of_other_servers {
+            let failed = at_address.entry((root, symptom.called)).or_default();
+            *failed = failed.saturating_add(symptom.failed);
+            worst[root] = worst[root].max(*failed);
+        }
         if let What::Established(result) | What::Counted(FailureKind::Connect(result)) =
             symptom.what
             && symptom.is_own_call()
@@ -244,22 +250,23 @@ fn join_many_servers(all: &[Seen], sets: &mut Sets) {
     }
     for own in pods.into_values() {
         let failed = sum(own.iter().map(|(_, seen)| seen.symptom.failed));
-        let mut causes: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
+        let mut causes: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         let mut is_mostly_elsewhere = false;
         for (root, Seen { symptom, cause, .. }) in own {
             is_mostly_elsewhere |= symptom.is_of_other_servers && is_most(symptom.failed, failed);
-            if symptom.is_of_other_servers || sizes[root] <= failed / MANY_SERVERS as u64 {
-                causes.entry(cause.id).or_default().insert(root);
+            if symptom.is_of_other_servers || worst[root] <= failed / MANY_SERVERS as u64 {
+                let servers = causes.entry(cause.id).or_default();
+                servers.insert((root, symptom.called));
             }
         }
         let mut unknown = causes.remove(&UNKNOWN).unwrap_or_default();
         let mut groups: Vec<_> = causes.into_values().collect();
         groups.sort_by_key(BTreeSet::len);
         unknown.extend(groups.pop().unwrap_or_default());
-        groups.retain(|roots| roots.len() >= MANY_SERVERS);
+        groups.retain(|servers| servers.len() >= MANY_SERVERS);
         groups.extend((unknown.len() >= MANY_SERVERS || is_mostly_elsewhere).then_some(unknown));
-        for roots in groups {
-            sets.join_all(roots.into_iter());
+        for servers in groups {
+            sets.join_all(servers.into_iter().map(|(root, _)| root));
         }
     }
 }

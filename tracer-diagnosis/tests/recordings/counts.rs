@@ -100,12 +100,14 @@ fn lookups_whose_answers_were_lost_are_not_served() {
 
 #[test]
 fn a_lookup_is_not_counted_as_its_queries() {
-    // Each lookup of `kafka.data` takes up to 8 queries, and every second one gets an address.
+    // A pod looks up two names 28 times each, with up to 8 queries. Every second lookup gets an address.
     let view = case("name-resolves-sometimes").calls(None).unwrap();
     let name = view.names.iter().find(|of| of.failed > 0).unwrap();
     let mut rows = view.rows.iter().filter(|row| row.unit == Unit::Lookups);
     let row = rows.find(|row| row.pods == name.pods).unwrap();
-    assert_eq!((row.served, row.failed), (Some(14), 14));
+    assert_eq!((name.lookups, name.failed), (Some(28), 14));
+    assert_eq!((row.served, row.failed), (Some(28), 28));
+    assert_eq!(row.queries, Some(392));
 
     // Both queries of each lookup get SERVFAIL.
     let failing = case("lookups-steps-ndots1-short-failing-small-udp-cache-old_go");
