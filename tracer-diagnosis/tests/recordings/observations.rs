@@ -94,15 +94,14 @@ fn an_observation_gives_the_same_verdict() {
             .or_else(|| difference(&first(whole), &first(&small)).filter(|_| fits))
             .or_else(|| lost_silently(whole, &small))
     };
-    // Their observations give another cause, count or example. The reason is not known.
+    // At the small limit, their first finding has another cause or count.
     let wrong = [
+        // It allows four samples of DNS queries, and more pods than that have failures.
         "forwarded-dns-error",
-        "lookups-search_domain-empty-by_server-c_ares-coredns",
         "lookups-upstream-empty-by_upstream-nginx-dnsmasq",
         "lookups-zone-delay-by_upstream-musl-dnsmasq",
-        "lookups-zone-truncation-by_upstream-musl-coredns",
-        "name-stops-resolving",
-        "three-resolvers",
+        // Its flows become sums, so its failures are a share of the calls to all servers.
+        "proxy-with-many-destinations",
     ];
     check_all_but(&wrong, |answers| {
         let own = &verdict(answers);

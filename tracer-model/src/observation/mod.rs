@@ -110,7 +110,11 @@ impl Observation {
         flows::shorten_destinations(&mut observation.snapshot, scope, limit / BYTES_PER_CHANGE);
         let samples = &mut observation.snapshot.node_facts.names.queries;
         samples.sort_by_key(|of| !scope.has_pod(&of.pod));
+        // Without the sample of a server that fails, the verdict may name another cause.
+        let left_out = samples.iter().skip(limit / BYTES_PER_SAMPLE);
+        let failing = left_out.filter(|of| of.failed() > 0).count();
         samples.truncate(limit / BYTES_PER_SAMPLE);
+        observation.facts_omitted += failing as u64;
         (observation.snapshot.node_facts.names.paths).truncate(limit / BYTES_PER_FLOW);
         observation.facts_omitted += traces::shorten(
             &mut observation.snapshot.node_facts.traces,

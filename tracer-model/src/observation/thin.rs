@@ -132,7 +132,8 @@ impl Ranking {
                 let later = followers
                     .entry((leader, ends[place].cause, ends[place].is_of_server))
                     .or_default();
-                ranks[place] = ranks[place].min((round + *later * PREFERENCE, flow, depth + 1));
+                let round = usize::saturating_add(round, *later * PREFERENCE);
+                ranks[place] = ranks[place].min((round, flow, depth + 1));
                 *later += 1;
             }
         }
@@ -298,7 +299,8 @@ struct Leader {
 /// For each event, the one without which it would count as a failure of its own:
 ///
 /// - for a dropped packet, the call with its client port;
-/// - for one of several events of a stalled connection, the one that a verdict counts.
+/// - for one of several events of a stalled connection, the one that a verdict counts;
+/// - for a request that waited, the event in which its client gave up.
 fn leaders(events: &[Event], ends: &[Ends]) -> Vec<Option<Leader>> {
     let stall = |place: usize| {
         let (Details::ConnectFailure(connection), of) = (&events[place].details, &ends[place])
@@ -316,6 +318,16 @@ fn leaders(events: &[Event], ends: &[Ends]) -> Vec<Option<Leader>> {
         *best = rank.min(*best);
     }
     let counted = |place| stall(place).map_or(place, |(connection, _)| stalls[&connection].2.0);
+    let given_up = |place: usize| -> Option<usize> {
+        let own = &ends[place];
+        let waits = matches!(
+            &events[place].details,
+            Details::ConnectFailure(of) if of.result == Outcome::Stalled
+        );
+        let connection = (own.client, own.client_port, own.server);
+        let (is_of_server, is_unanswered, Reverse(end)) = *stalls.get(&connection)?;
+        (waits && is_unanswered && is_of_server == own.is_of_server && end > place).then_some(end)
+    };
     let is_drop = |place: &usize| matches!(events[*place].details, Details::Drop { .. });
     let ports = |of: &Ends| {
         [of.server, of.called].map(|server| of.client_port.zip(server.map(|at| at.port())))
@@ -338,8 +350,9 @@ fn leaders(events: &[Event], ends: &[Ends]) -> Vec<Option<Leader>> {
     }
     let leader = |place: usize| {
         if !is_drop(&place) {
-            return (counted(place) != place).then(|| Leader {
-                place: counted(place),
+            let first = given_up(place).unwrap_or_else(|| counted(place));
+            return (first != place).then_some(Leader {
+                place: first,
                 is_certain: true,
             });
         }
