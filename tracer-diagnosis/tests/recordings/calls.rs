@@ -6,7 +6,7 @@ use tracer_diagnosis::{
     calls::{MOST_ROWS, text, view::View},
     recordings,
 };
-use tracer_model::{question::Subject, recording::Recording, text::with_width};
+use tracer_model::{question::Subject, recording::Recording, snapshot::Snapshot, text::with_width};
 
 use crate::cases::{about, case, check_all_but, of_node};
 
@@ -258,7 +258,7 @@ fn one_hook_or_one_pod_of_the_subject_is_enough_for_a_gap() {
     ] {
         let mut snapshot = whole.clone();
         *snapshot.pointer_mut(&field).unwrap() = value;
-        let node = of_node(Recording::of(serde_json::from_value(snapshot).unwrap()));
+        let node = of_node(Recording::of(Snapshot::from_stored(snapshot).unwrap()));
         let view = about(&node, Subject::Pod(own.clone())).calls(None).unwrap();
         let missing = view.missing.join("\n");
         for gap in [CALLS, DROPS, NAMES, SERVED] {

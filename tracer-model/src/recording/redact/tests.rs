@@ -27,8 +27,8 @@ fn samples() -> Vec<(String, Raw)> {
             open.extend(entries.map(|entry| entry.unwrap().path()));
         } else if path.extension().is_some_and(|end| end == "recording") {
             let text = read("recording");
-            // Its pseudonyms would be chosen again.
-            if !text.contains(r#""redacted":true"#) {
+            // One that is already redacted has pseudonyms, which a second redaction gives out again.
+            if !text.lines().next().unwrap().contains(r#""redacted":true"#) {
                 samples.push((name, raw(&text)));
             }
         } else if path.extension().is_some_and(|end| end == "ndjson") {
