@@ -20,3 +20,5 @@ pub mod timelines;
 pub mod times;
 pub mod totals;
 mod upgrade;
+
+pub use self::upgrade::upgrade_total;

@@ -49,15 +49,20 @@ pub(super) fn finding(finding: &mut PastFinding) {
             course.totals.clear();
         }
         for total in &mut course.totals {
-            let (singular, what) = match &*total.what {
-                "established connections failed" => REQUESTS_FAILED,
-                "incoming connections failed" => SERVED_FAILED,
-                what => (&*total.singular, what),
-            };
-            (total.singular, total.what) = (singular.to_owned(), what.to_owned());
-            total.indirect |= is_indirect(&total.what);
+            upgrade_total(total);
         }
     }
+}
+
+/// Gives a stored total today's words, which identify its kind.
+pub fn upgrade_total(total: &mut Total) {
+    let (singular, what) = match &*total.what {
+        "established connections failed" => REQUESTS_FAILED,
+        "incoming connections failed" => SERVED_FAILED,
+        what => (&*total.singular, what),
+    };
+    (total.singular, total.what) = (singular.to_owned(), what.to_owned());
+    total.indirect |= is_indirect(&total.what);
 }
 
 /// The first agents had their totals only in the sentence of an end: `at least 1,200 lookups failed`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
-use tracer_diagnosis::timeline::totals::{CONNECTS_FAILED, is_indirect};
+use tracer_diagnosis::timeline::{totals::CONNECTS_FAILED, upgrade_total};
 use tracer_model::history::Total;
 
 use super::{
@@ -57,16 +57,18 @@ pub fn finding(saved: &mut Value) -> serde_json::Result<()> {
         };
         let counted = old.before.saturating_add(old.now).saturating_add(late);
         let counted = counted.saturating_sub(old.earlier);
-        Total {
+        let mut total = Total {
             count: counted.max(old.events),
             at_least: old.is_lower_bound || old.lacks_events && old.events > counted,
-            indirect: is_indirect(&what),
+            indirect: false,
             what,
             singular,
             namespaces: old.namespaces,
             pods: old.pods,
             earlier_pods: old.earlier_pods,
-        }
+        };
+        upgrade_total(&mut total);
+        total
     };
     let pod = |(name, first): (String, Moment)| {
         let uid = saved["lineage"]["pods"][&name]["uid"].as_str();
@@ -82,4 +84,28 @@ pub fn finding(saved: &mut Value) -> serde_json::Result<()> {
     };
     saved["counted"] = serde_json::to_value(counted)?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tracer_diagnosis::timeline::totals::{REQUESTS_FAILED, SERVED_FAILED};
+
+    use super::*;
+
+    #[test]
+    fn earlier_totals_get_the_words_under_which_new_failures_count() {
+        let mut saved = json!({"totals": [
+            {"words": ["established connection failed", "established connections failed"], "events": 7},
+            {"words": ["incoming connection failed", "incoming connections failed"], "events": 5},
+        ]});
+        finding(&mut saved).unwrap();
+        let counted = Totals::deserialize(&saved["counted"]).unwrap();
+        let all = counted.all.iter();
+        let found: Vec<_> = all.map(|of| (&*of.what, of.count, of.indirect)).collect();
+        assert_eq!(
+            found,
+            [(REQUESTS_FAILED.1, 7, false), (SERVED_FAILED.1, 5, true)]
+        );
+    }
 }
