@@ -7,6 +7,9 @@ use tracer_model::owner::Owner;
 
 use super::peer::{MOST_ROWS, Peer};
 
+/// Most pods. The history asks every few seconds, but `tracer top` without an agent has no history and never asks.
+const MOST_PODS: usize = 1_024;
+
 /// Which calls of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Called {
@@ -39,9 +42,31 @@ impl FailedCalls {
             return;
         }
         let pod = (pod.to_string(), pod.uid().map(str::to_owned));
+        if self.0.len() >= MOST_PODS && !self.0.contains_key(&pod) {
+            return;
+        }
         let own = self.0.entry(pod).or_default();
         let fits = own.len() < MOST_ROWS || own.contains_key(&called);
         *own.entry(if fits { called } else { called.others() })
             .or_default() += failed;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_that_nobody_takes_stop_growing() {
+        let pods = (1..MOST_PODS).map(|uid| ("shop/job".to_owned(), Some(uid.to_string())));
+        let mut calls = FailedCalls(pods.map(|pod| (pod, HashMap::new())).collect());
+        let name = Called::Name("db".to_owned());
+        calls.add(&Owner::Kernel, name.clone(), 2);
+        calls.add(&Owner::Kernel, name.clone(), 3);
+        let own = calls.0.remove(&(Owner::Kernel.to_string(), None)).unwrap();
+        assert_eq!(own[&name], 5);
+        calls.0.insert(("shop/cart".to_owned(), None), own);
+        calls.add(&Owner::Kernel, name, 1);
+        assert_eq!(calls.0.len(), MOST_PODS);
     }
 }
