@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{agents::Agent, question::unique};
 
-/// The size of the findings in a timeline. The plugin's memory is about three times as large.
+/// The size of the findings in a timeline.
 const FINDINGS: usize = 96 << 20;
 /// Most bytes of the observations in a timeline.
 const OBSERVATIONS: usize = 16 << 20;

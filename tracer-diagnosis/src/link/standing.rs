@@ -124,7 +124,14 @@ fn fact(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Option<F
         return Some(Fact::NothingWorks);
     }
     let is_proven = cause.certainty == Certainty::Observed && !cause.id.has(Trait::OnlyTheError);
-    let is_uneven = symptom.groups().iter().any(Group::is_of_backends)
+    // Without the counts of the other pods, the requests that work may be others to the same pod.
+    let is_compared = |group: &Group| match group {
+        Group::Backend(_, None) | Group::BackendNode(.., None) => {
+            !matches!(symptom.what, What::Established(_))
+        }
+        _ => group.is_of_backends(),
+    };
+    let is_uneven = symptom.groups().iter().any(is_compared)
         || cause.id.has(Trait::OneReplica)
         || symptom.followed.as_ref().is_some_and(|of| of.is_uneven());
     let fact =

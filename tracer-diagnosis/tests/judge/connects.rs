@@ -335,6 +335,7 @@ fn polls_and_repeated_requests_without_a_past_are_a_warning() {
         "long-polls-at-busy-server",
         "first-long-polls-at-busy-server",
         "short-polls-at-busy-server",
+        "long-polls-through-service",
         "rounds-of-polls-at-proxy",
         "proxy-retries",
     ] {
