@@ -54,7 +54,16 @@ fn counts_of_statuses_equal_the_log_of_nginx() {
             ];
             expect(case, cart, &unavailable);
             expect(case, denied, &forbidden);
-            case.expect_if_asked(web, &[&unavailable, &forbidden]);
+            // The server's findings also have the few errors of the browser.
+            let at_server = [
+                [
+                    "[http-error]",
+                    "with http 503 and 500",
+                    "302 of 651 requests",
+                ],
+                ["[http-error]", "with http 403", "13 of 255 requests"],
+            ];
+            case.expect_if_asked(web, &[&at_server[0], &at_server[1]]);
             case.expect_no_fault(browser);
 
             let metrics = case.metrics();

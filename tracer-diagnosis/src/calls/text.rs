@@ -225,13 +225,13 @@ impl Table {
                 text::seconds(time)
             }
         });
-        let calls: fn(u64) -> String = if row.sampled { at_least } else { figure };
+        let format: fn(u64) -> String = if row.sampled { at_least } else { figure };
         let cells = [
             protocol.to_owned(),
             cell(row.open, figure),
-            cell(row.answered, calls),
+            cell(row.answered, format),
             cell(row.waiting, figure),
-            calls(row.failed.saturating_sub(row.given_up)),
+            format(row.failed.saturating_sub(row.given_up)),
             cell(row.seen.map(|_| row.given_up), figure),
             time.unwrap_or_else(|| "-".into()),
             cell(row.bytes_sent, bytes),

@@ -143,10 +143,15 @@ impl<'a> Story<'a> {
             .collect();
         let last = asked.iter().map(|of| of.last).max()?;
         let own_start = pod.and_then(|pod| {
-            asked
-                .iter()
-                .map(|of| of.start_of(pod).unwrap_or_else(|| of.first_failure()))
-                .min()
+            // Dropped packets do not show which pod of a name has sent them. Calls do.
+            let has_earlier = |of: &&&Member| {
+                (of.course.totals.iter()).any(|total| total.earlier_pods.contains_key(pod))
+            };
+            let recreated = asked.iter().filter(has_earlier);
+            let all = asked.iter();
+            let all = all.map(|of| of.start_of(pod).unwrap_or_else(|| of.first_failure()));
+            let recreated = recreated.filter_map(|of| of.start_of(pod)).min();
+            recreated.or_else(|| all.min())
         });
         let start = own_start.or(members.iter().map(|of| of.start).min())?;
         let first = own_start.and_then(|_| asked.iter().map(|of| of.first_failure()).min());
