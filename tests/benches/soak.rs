@@ -76,7 +76,7 @@ fn with_failures(bench: &Bench, time: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Replaces pod after pod on a healthy node. `tracer why` must find nothing after each.
+/// Replaces pod after pod on a healthy node. `tracer why` must find only the refused connects of these rollouts.
 fn without_failures(bench: &Bench, time: Duration) -> Result<()> {
     let lab = Lab::new();
     let agent = Agent::start(&[]);
@@ -85,7 +85,7 @@ fn without_failures(bench: &Bench, time: Duration) -> Result<()> {
         begun.elapsed() < time && bench.interrupt.check().is_ok()
     });
     println!(
-        "{} pods replaced, {} restarts and {} scale-downs in {:.0} s, {} answers with findings",
+        "{} pods replaced, {} restarts and {} scale-downs in {:.0} s, {} answers with a false alarm",
         report.rollouts,
         report.restarts,
         report.scale_downs,

@@ -17,6 +17,8 @@ use tests::wait::ensure;
 /// Their 18,000 ends fill most sets of the cache.
 const CROWD: usize = 9_000;
 const HUNG: usize = 20;
+/// A hang without a cause gives `fails` only if calls were answered at least 10 s before it began.
+const PAST: Duration = Duration::from_secs(12);
 const REQUEST: &[u8] =
     b"GET /cart HTTP/1.1\r\nHost: shop.test\r\nUser-Agent: a-test-of-tracer\r\n\r\n";
 const ANSWER: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
@@ -73,6 +75,7 @@ fn each_hung_connection_is_found_among_more_than_the_cache_holds() {
                 snapshot["flows"].to_string()
             })
         });
+        sleep(PAST);
 
         // Most of the pool is evicted before it hangs, and all of it is the longest idle afterwards.
         let mut crowd = open(users, web, CROWD);

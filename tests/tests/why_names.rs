@@ -226,7 +226,7 @@ fn optional_late_and_ignored_names_raise_no_alarm() {
             ] {
                 case.await_count(app.host, UNRESOLVED, &[], count);
             }
-            // By then, a name that is needed would have its finding.
+            // Time alone does not turn two failed lookups into a fault.
             eventually(4 * SOON, || {
                 let verdict = case.why(rare.host);
                 let time = |value: &serde_json::Value| {

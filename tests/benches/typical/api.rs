@@ -43,7 +43,7 @@ const CHURN: Duration = Duration::from_secs(5);
 const SHORT_LIVED: usize = 2;
 /// Each fault hits the pods of one Service. Each of them fails this often, which adds 5 % to its connects.
 const FAILURE: Duration = Duration::from_secs(4);
-/// Not that of a Service, because tracer would excuse it while the pods are new.
+/// Not that of a Service, so that it does not depend on the pods that come and go.
 const MISSING_NAME: &str = "nx.partner.test";
 /// The agent's pod has a `/run` of its own, so it does not see the names of the network namespaces.
 const HIDE_NAMES: &str = r#"mount -t tmpfs none /run/netns; exec "$@""#;
@@ -157,7 +157,7 @@ fn check_names(agent: &Agent, (name, binary): &Build, newest: &Pod) -> Result<()
             "{name} has no finding about {clients}* and {service}: {verdict:#}"
         );
     }
-    // A missing name takes longer than a short run to become a finding.
+    // The names of pods are in the metrics too.
     let metrics = agent.metrics_named("tracer_pod_dns_");
     for (metric, pod) in [
         (

@@ -3,10 +3,15 @@
 pub mod calls;
 mod question;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use clap::ValueEnum;
 
 pub use self::question::Question;
+
+/// Calls must work for so long before a fault, or tracer has no past to compare them with. It needs 10 s and 10 answers.
+pub const PAST: Duration = Duration::from_secs(15);
 
 /// Ordered from best to worst. The grid of places uses `Located` and `Vague`, and the other grids use `Named` and `Partial`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

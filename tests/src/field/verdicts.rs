@@ -192,7 +192,7 @@ impl Case<'_> {
         reported.push(host.name.clone());
     }
 
-    /// Expects that the pod has a fault and these findings, which may be too small for the verdict on the node.
+    /// Expects that the pod has failed calls and these findings. Does not check the verdict on the node.
     pub fn expect_if_asked(&self, host: &Host, findings: &[&[&str]]) {
         self.results.check(|| {
             let verdict = self.why(host);
@@ -208,13 +208,13 @@ impl Case<'_> {
             .check(|| healthy(host, &self.why(host), has_no_failure));
     }
 
-    /// The same for a pod with calls that do not succeed, and that have an excuse.
+    /// The same for a pod with calls that fail, although no fact shows an outage.
     pub fn expect_no_fault(&self, host: &Host) {
         self.results
             .check(|| healthy(host, &self.why(host), has_no_fault));
     }
 
-    /// Expects that the pod has no fault, and that its verdict shows this one of the [`causes`] as normal.
+    /// Expects that the pod has no fault, and that its first finding has this one of the [`causes`] and needs no action.
     pub fn expect_harmless(&self, host: &Host, cause: &str) {
         let verdict = eventually(4 * SOON, || {
             let verdict = self.why(host);
@@ -231,7 +231,7 @@ impl Case<'_> {
         }
     }
 
-    /// Expects that the node has no finding, and has never had one above `info`. Call it after [`Case::expect_harmless`].
+    /// Expects that the node has no finding that needs action, and has never had one above `info`. Call it after [`Case::expect_harmless`].
     pub fn expect_no_alarm(&self) {
         self.results.check(|| {
             let verdict = self.agent.why(None);
@@ -297,7 +297,7 @@ impl Case<'_> {
         }
     }
 
-    /// Waits up to 25 s until the pod has these findings, and none is small. Names that do not resolve take more than 10 s.
+    /// Waits up to 25 s until the pod has these findings.
     pub fn expect_after_all(&self, host: &Host, findings: &[&[&str]]) {
         let are_found = || compare(&self.why(host), findings);
         repeat(LATER, || (), are_found).unwrap_or_else(|fault| panic!("{fault}"));

@@ -220,8 +220,8 @@ impl Scene {
         self.agent.stop_cleanly();
     }
 
-    /// As [`Scene::settle`], but the agent keeps running for the next case. Events that were hidden so far excuse nothing
-    /// in that case.
+    /// As [`Scene::settle`], but the agent keeps running for the next case. Events that were hidden so far do not count
+    /// for that case.
     pub fn check(&mut self, pods: &[(&Pod, &Tally)]) {
         self.assert_counted(pods);
         self.faults = Faults::default();

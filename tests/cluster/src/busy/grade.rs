@@ -39,7 +39,12 @@ pub fn grade(cell: &Cell, client: &str, calls: &[Call], views: &Views) -> Outcom
             .iter()
             .any(|pod| pod == client || *pod == server)
     };
-    let is_alarm = |of: &&Value| of["weight"] != "past" && of["severity"] != "info";
+    // Names that have never had an address give only `warning`, so their story has the severity `info`.
+    let is_of_names = |story: &Value| {
+        cell.fault() == Some(Fault::MissingNames) && story["cause"].as_str() == cell.cause()
+    };
+    let is_alarm =
+        |of: &&Value| of["weight"] != "past" && (of["severity"] != "info" || is_of_names(of));
     let lists = [
         ("why", views.own, "findings"),
         ("why -n", views.namespace, "findings"),

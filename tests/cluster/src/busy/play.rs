@@ -15,7 +15,7 @@ use super::{
 use crate::{
     api::elements,
     evidence::Evidence,
-    grade::{Outcome, label},
+    grade::{Outcome, PAST, label},
     layout::NODES,
     lifeline::sleep_until,
     objects::{job, pod, server, service},
@@ -71,9 +71,11 @@ impl Player<'_, '_> {
         for (cell, _) in faulty() {
             scene.wait_for_log(&scene.pods(&cell.client(), 1)?[0], "ok")?;
         }
+        let has_past = Instant::now() + PAST;
         if cells.len() > 1 {
             self.make_noise()?;
         }
+        sleep_until(has_past)?;
         let began = Instant::now();
         for (cell, (server, service)) in all() {
             sleep_until(began + cell.delay)?;

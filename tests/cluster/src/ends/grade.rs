@@ -101,16 +101,35 @@ impl Truth {
     }
 }
 
+/// True if tracer is right to give only `warning`. Its finding must still name the cause.
+fn may_only_warn(cell: &Cell) -> bool {
+    match cell.fault {
+        // The question comes within the allowance for a pod that has ended.
+        Fault::Deleted => true,
+        // The server has never answered, and no agent sees why.
+        Fault::Stopped => cell.server == Role::Outside && cell.traffic == Traffic::Connects,
+        // Anybody can try a port that a working pod does not have.
+        Fault::OtherPort => cell.caller == Role::Outside && !cell.has_service(),
+        _ => false,
+    }
+}
+
 pub fn outcome(cell: &Cell, verdict: &Value) -> Outcome {
     // A node's verdict also has the faults of other cells.
     let unit = format!("(host)/{}.service", cell.client());
     let is_own = |finding: &&Value| {
         cell.caller != Role::Process || elements(&finding["pods"]).iter().any(|pod| *pod == unit)
     };
-    let findings = elements(&verdict["findings"]).iter().filter(is_own);
-    let findings: Vec<&Value> = findings
-        .filter(|finding| !matches!(text(&finding["weight"]), "few" | "past" | "harmless"))
-        .collect();
+    let (minor, major): (Vec<&Value>, Vec<&Value>) = elements(&verdict["findings"])
+        .iter()
+        .filter(is_own)
+        .filter(|finding| finding["weight"] != "past")
+        .partition(|finding| finding["weight"] == "few");
+    let findings = if major.is_empty() && may_only_warn(cell) {
+        minor
+    } else {
+        major
+    };
     let headlines = findings.iter().map(|finding| {
         format!(
             "[{}] {}",

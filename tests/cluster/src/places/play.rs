@@ -14,11 +14,12 @@ use super::{
 };
 use crate::{
     grade::{
-        Outcome,
+        Outcome, PAST,
         calls::{self, Effect},
     },
     lifeline::sleep_until,
     player::{Playable, Player},
+    workload::steady::Traffic,
 };
 
 impl Playable for Cell {
@@ -49,6 +50,10 @@ impl Playable for Cell {
 
     fn play(&self, player: &Player) -> Result<Outcome> {
         let graded = Pair::start(player.scene, self).and_then(|pair| {
+            // Failed connects and lookups give `fails` without a past.
+            if self.flow.traffic == Traffic::Open {
+                sleep_until(Instant::now() + PAST)?;
+            }
             let fault = Fault::inject(&pair, self)?;
             let outcome = observe(player, &pair, self, &fault.script);
             fault.remove().and(outcome)

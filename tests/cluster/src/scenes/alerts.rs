@@ -37,10 +37,12 @@ const FAULTS: [(&str, &str, &str); 6] = [
     ("checkout", "prices", "listens-on-other-port"),
     ("batch", "inward", "listens-on-loopback"),
     ("report", "hung", "requests-unread"),
-    ("mailer", "mailer", "name-not-found"),
+    ("mailer", "mailer", "service-in-other-namespace"),
 ];
+/// Its server has never answered. Without a past, its own nodes give only `warning`, so only the server's node reports the fault.
+const WITHOUT_PAST: &str = "report";
 
-/// For four of the faults, the clients' nodes do not know the exact cause.
+/// For four of the faults, only the server's node knows the exact cause.
 /// Each fault must still be one row of the first panel, and one alert.
 pub fn each_fault_has_one_row_and_one_alert(scene: &Scene) -> Result<()> {
     let Some(programs) = programs::ensure()? else {
@@ -139,8 +141,8 @@ fn start_faults(scene: &Scene) -> Result<()> {
         commands.push(calls(scene.service(&service, pods)?.tcp()));
     }
     scene.policy("deny-all", "db", json!({"policyTypes": ["Ingress"]}))?;
-    let missing = ["smtp", "imap", "relay"].map(|name| connects(format!("{name}.invalid:25"), 1));
-    commands.push(repeated(&missing.join("; ")));
+    // A name that has never had an address raises an alert only with a proven cause.
+    commands.push(repeated(&connects("kube-dns:53", 1)));
     for ((client, ..), command) in FAULTS.iter().zip(commands) {
         for node in CLIENT_NODES {
             scene.apply(&pod(&format!("{client}-{node}"), node, &command))?;
@@ -164,7 +166,7 @@ fn wait_for_findings(scene: &Scene) -> Result<()> {
                 has("tracer_finding_subject", &[subject, ("cause", cause)]),
                 "none reports {cause} for {subject:?}"
             );
-            for node in CLIENT_NODES {
+            for node in CLIENT_NODES.into_iter().filter(|_| client != WITHOUT_PAST) {
                 let pod = format!("{client}-{node}");
                 ensure!(
                     has("tracer_finding_pod", &[subject, ("pod", &pod)]),

@@ -93,7 +93,7 @@ impl Api {
     }
 }
 
-/// All objects are old, so that no failure is excused as part of a start.
+/// All objects are old, so that no failure gets the allowance for a pod that starts.
 fn metadata(name: &str, labels: &Value) -> Value {
     json!({"name": name, "namespace": NAMESPACE, "creationTimestamp": LONG_AGO, "labels": labels})
 }
