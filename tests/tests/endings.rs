@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use aya::maps::{Array, Map};
+use aya::maps::{Array, Map, MapInfo};
 use rustix::process::Signal;
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::json;
@@ -119,9 +119,16 @@ fn programs_go_idle_ten_minutes_after_a_kill() {
         .expect("it is an array");
     let until = |lease: &Array<_, [u64; 2]>| lease.get(&0, 0).expect("it has a value")[0];
     let before = until(&lease);
+    // Each writing of the history pins a new map.
+    let saved = || {
+        let info = MapInfo::from_pin(node.state().join("findings"));
+        info.map(|info| info.id()).map_err(|why| why.to_string())
+    };
+    let empty = eventually(SOON, saved);
     node.fail(20);
     node.await_finding(&agent);
     eventually(SOON, || {
+        ensure(saved()? != empty, || "it is not saved".to_owned())?;
         ensure(until(&lease) > before, || "it is not renewed".to_owned())
     });
     let seconds = || clock_gettime(ClockId::Monotonic).tv_sec;

@@ -138,6 +138,23 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// True if the agent did not collect this part. Its list is empty then, which does not show that there were no such calls.
+    pub const fn lacks(&self, part: Part) -> bool {
+        match part {
+            Part::Flows => self.flows.is_missing(),
+            Part::Connects => self.connects_by_server.is_missing(),
+            Part::Datagrams => self.datagrams.is_missing(),
+            Part::Lookups => self.lookups_by_server.is_missing(),
+        }
+    }
+
+    /// All that it lacks, such as `delivered datagrams, lookups by server`. `None` if it lacks nothing.
+    pub fn not_collected(&self) -> Option<String> {
+        let missing = Part::ALL.into_iter().filter(|part| self.lacks(*part));
+        let words: Vec<&str> = missing.map(Part::words).collect();
+        (!words.is_empty()).then(|| words.join(", "))
+    }
+
     /// True if the node or one of its pods made or got a call in the window. Probes count.
     pub fn has_calls(&self) -> bool {
         let total = &self.total;

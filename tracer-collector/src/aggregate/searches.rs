@@ -14,15 +14,13 @@ use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 use foldhash::HashMap;
 use tracer_common::dns::{Key, Reply};
 
-use self::search::{Search, Stems};
+use self::search::{QUICK_NS, Search, Stems};
 pub use self::{name::DnsName, search::Miss};
 use crate::{hooks::answers::Answer, host::resolv_conf::ResolvConf};
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// The answers for both address families come within this time. Nanoseconds.
 const TWINS_NS: u64 = SECOND_NS / 2;
-/// Nearly all searches take less than this. Nanoseconds.
-const QUICK_NS: u64 = SECOND_NS / 20;
 /// A client that had no answer for this long is forgotten. Nanoseconds.
 const IDLE_NS: u64 = 600 * SECOND_NS;
 /// With this many names in progress, a client's searches are decided early.

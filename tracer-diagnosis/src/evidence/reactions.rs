@@ -22,6 +22,8 @@ const CLIENT_PORTS: u16 = 32_768;
 pub struct FailedConnects {
     /// How many there are.
     pub all: u64,
+    /// How many of them are in the window. The others are from just before it.
+    pub in_window: u64,
     /// How many of them, after the first, began a new count of failures in a row.
     pub new_runs: u64,
     /// How many were followed by a connection to another address.
@@ -97,7 +99,7 @@ impl<'a> Reactions<'a> {
             resending: resent.map(Failure::connection).collect(),
             unread: unread.map(Failure::connection).collect(),
             full_sockets: full_sockets(dropped(DropReason::SocketRcvbuff)),
-            failed_connects: failed_connects(events),
+            failed_connects: failed_connects(counters, events),
             unanswered: unanswered(events),
             singled_out: singled_out.map(|of| &*of.pod).collect(),
             failing_over_udp: over_udp.map(|of| (&*of.pod, of.destination)).collect(),
@@ -122,7 +124,10 @@ fn full_sockets<'a>(
     Index::from_iter(by_pod)
 }
 
-fn failed_connects<'a>(events: &Events<'a>) -> Index<(&'a str, &'a SocketAddr), FailedConnects> {
+fn failed_connects<'a>(
+    counters: &Counters,
+    events: &Events<'a>,
+) -> Index<(&'a str, &'a SocketAddr), FailedConnects> {
     let mut all: HashMap<_, FailedConnects> = HashMap::default();
     for &failure in events {
         let Some(called) = &failure.destination else {
@@ -135,6 +140,9 @@ fn failed_connects<'a>(events: &Events<'a>) -> Index<(&'a str, &'a SocketAddr), 
                 failed.new_runs += failure.count - u64::from(failed.all == 0);
             }
             failed.all += failure.count;
+            if counters.age(failure.time) <= counters.snapshot.window_seconds {
+                failed.in_window += failure.count;
+            }
             failed.followed += failure.count * u64::from(failure.circumstances.fallback.is_some());
             failed.fallback = failure.circumstances.fallback.or(failed.fallback);
         }

@@ -57,7 +57,7 @@ pub(super) fn connects<'a>(
         );
         // Slow connects are in the flows.
         let failing: &[&Symptom] = if is_slow { &[] } else { &symptoms };
-        let in_other_findings = (evidence.failed_connects(pod, called).all)
+        let in_other_findings = (evidence.failed_connects(pod, called).in_window)
             .saturating_sub(sum(failing.iter().map(|of| of.events.total())));
         let base = |flows: &[&Flow], is_since_failure| Base {
             calls: own.max(Count::of(evidence, flows, failing, (0, in_other_findings)).attempts),

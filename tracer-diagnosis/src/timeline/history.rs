@@ -108,7 +108,7 @@ impl History {
             finding
                 .entries
                 .sort_by_key(|(time, entry)| (entry.change == Change::Ended, *time));
-            upgrade::finding(finding);
+            upgrade::finding(&mut finding.entries, finding.so_far.as_mut());
             finding.entries.shrink_to_fit();
         }
         let gaps = answer.gaps.iter();

@@ -114,9 +114,7 @@ pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers
                         .map(|course| course.ties.clone());
                     if let Some(own) = own.filter(|_| place.incident == 0) {
                         has_root = true;
-                        // No node has a trace of both ends.
-                        if cause.rank >= own.rank || cause.explains(&own) || finding.trace.is_some()
-                        {
+                        if cause.rank >= own.rank || cause.explains(&own) {
                             cause.apply(&own.cause, past);
                         }
                     }

@@ -1,19 +1,21 @@
 //! Converts the entries that earlier releases have stored, so that the rest of the timeline knows only today's.
 
+use std::time::SystemTime;
+
 use tracer_model::history::{Change, Course, Entry, Ties, Total};
 
-use super::{
-    history::PastFinding,
-    totals::{REQUESTS_FAILED, SERVED_FAILED, is_indirect},
-};
+use super::totals::{REQUESTS_FAILED, SERVED_FAILED, is_indirect};
 use crate::words::seconds_between;
 
 /// The default of the agent's `--window`, in seconds.
 const WINDOW: f64 = 60.0;
 
 /// Changes nothing that this release has written.
-pub(super) fn finding(finding: &mut PastFinding) {
-    let (start, first) = &finding.entries[0];
+pub(super) fn finding(
+    entries: &mut [(SystemTime, Entry)],
+    so_far: Option<&mut (SystemTime, Entry)>,
+) {
+    let (start, first) = &entries[0];
     let start = *start;
     // Without ties, findings are one fault if they have the same words.
     let words = if first.headline.is_empty() {
@@ -26,14 +28,14 @@ pub(super) fn finding(finding: &mut PastFinding) {
         faults: [format!("{} {} {words}", first.rule, first.subject)].into(),
         ..Ties::default()
     };
-    let ends = finding.entries.iter_mut();
+    let ends = entries.iter_mut();
     let ends = ends.filter(|(_, entry)| entry.change == Change::Ended);
     for (
         time,
         Entry {
             course, sentence, ..
         },
-    ) in ends.chain(&mut finding.so_far)
+    ) in ends.chain(so_far)
     {
         let course = course.get_or_insert_with(|| {
             Box::new(Course {

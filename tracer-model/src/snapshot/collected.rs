@@ -4,51 +4,30 @@ use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::Snapshot;
-
 /// A kind of calls that a snapshot may lack, because a hook did not run or the agent did not count them yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// [`Snapshot::flows`].
+    /// [`Snapshot::flows`](super::Snapshot::flows).
     Flows,
-    /// [`Snapshot::connects_by_server`].
+    /// [`Snapshot::connects_by_server`](super::Snapshot::connects_by_server).
     Connects,
-    /// [`Snapshot::datagrams`].
+    /// [`Snapshot::datagrams`](super::Snapshot::datagrams).
     Datagrams,
-    /// [`Snapshot::lookups_by_server`].
+    /// [`Snapshot::lookups_by_server`](super::Snapshot::lookups_by_server).
     Lookups,
 }
 
 impl Part {
-    const ALL: [Self; 4] = [Self::Flows, Self::Connects, Self::Datagrams, Self::Lookups];
+    pub(super) const ALL: [Self; 4] = [Self::Flows, Self::Connects, Self::Datagrams, Self::Lookups];
 
     /// What events and the pods' counters cannot show in its place.
-    const fn words(self) -> &'static str {
+    pub(super) const fn words(self) -> &'static str {
         match self {
             Self::Flows => "connections that work",
             Self::Connects => "connects that wait",
             Self::Datagrams => "delivered datagrams",
             Self::Lookups => "lookups by server",
         }
-    }
-}
-
-impl Snapshot {
-    /// True if the agent did not collect this part. Its list is empty then, which does not show that there were no such calls.
-    pub const fn lacks(&self, part: Part) -> bool {
-        match part {
-            Part::Flows => self.flows.is_missing(),
-            Part::Connects => self.connects_by_server.is_missing(),
-            Part::Datagrams => self.datagrams.is_missing(),
-            Part::Lookups => self.lookups_by_server.is_missing(),
-        }
-    }
-
-    /// All that it lacks, such as `delivered datagrams, lookups by server`. `None` if it lacks nothing.
-    pub fn not_collected(&self) -> Option<String> {
-        let missing = Part::ALL.into_iter().filter(|part| self.lacks(*part));
-        let words: Vec<&str> = missing.map(Part::words).collect();
-        (!words.is_empty()).then(|| words.join(", "))
     }
 }
 

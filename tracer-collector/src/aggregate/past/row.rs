@@ -231,6 +231,19 @@ impl Row {
         f64::from(time.saturating_sub(self.first)) >= waited + SHORTEST_PAST
     }
 
+    /// The part of its calls until `time` that had ended when one began that has waited so long by then. The others were made
+    /// beside that call, so they do not show that it was better before.
+    fn before_wait(&self, calls: Counts, waited: f64, time: u32) -> Option<Counts> {
+        let part = 1.0 - waited / f64::from(time.saturating_sub(self.first));
+        let [answered, failed] =
+            [calls.answered, calls.failed].map(|count| (count as f64 * part).round() as u64);
+        self.is_older(waited, time).then_some(Counts {
+            answered,
+            failed,
+            ..calls
+        })
+    }
+
     /// The rise of the failures that goes on, if there is one. `waited`: how long the latest failed calls have.
     fn rise(&self, predecessor: Option<Period>, waited: f64) -> Option<Worsening> {
         let (earlier, steps) = self.healthy();
@@ -240,9 +253,11 @@ impl Row {
             let place = best_split(counts, steps, |before, step, after| {
                 // Calls that were still waiting are missing in the failures before, and must not make those look rare.
                 let waited = waited * if before.failed > 0 { WORSE } else { 1.0 };
-                let has_past = earlier.is_some() || self.is_older(waited, step.start());
-                (step.2 > 0 && has_past && after.is_clearly_above(before))
-                    .then(|| after.difference(before))
+                let past = match earlier {
+                    Some(_) => *before,
+                    None => self.before_wait(*before, waited, step.start())?,
+                };
+                (step.2 > 0 && after.is_clearly_above(&past)).then(|| after.difference(before))
             })?;
             Some(Worsening {
                 before: extended(earlier, &steps[..place]),

@@ -5,8 +5,11 @@ use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 use tracer_common::dns::{AnswerHead, Reply};
 use tracer_model::event::NoAddress;
 
-use super::{QUICK_NS, name::DnsName};
+use super::name::DnsName;
 use crate::{hooks::answers::Answer, host::resolv_conf::ResolvConf};
+
+/// Nearly all searches take less than this. Nanoseconds.
+pub const QUICK_NS: u64 = 50_000_000;
 
 /// Lookups within this time are kept together. Nanoseconds.
 const TOGETHER_NS: u64 = 100_000_000;

@@ -51,7 +51,9 @@ fn a_service_includes_only_its_own_ports() {
     let verdict = load(name).verdict().unwrap();
     assert_eq!(verdict.health, Health::Fine, "{}", text(&verdict));
     assert!(verdict.findings.is_empty() && verdict.calls.is_empty());
-    let workload = format!("workload=deployment/s902/api {}", only_pod(name));
+    // The plugin adds the Services of a workload to the question.
+    let workload = "service=s902/prices workload=deployment/s902/api";
+    let workload = format!("{workload} {}", only_pod(name));
     assert_eq!(ask(name, &workload).health, Health::FailsElsewhere);
 }
 

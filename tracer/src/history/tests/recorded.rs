@@ -146,7 +146,14 @@ impl Replay {
         for (node, (_, _, kept)) in present.observations.iter_mut().zip(&self.histories) {
             // These have the numbers of the findings in this history.
             let observed = Observation::read(&kept[0].observation).unwrap();
-            node.observation.snapshot.node_facts.onsets = observed.snapshot.node_facts.onsets;
+            let facts = &mut node.observation.snapshot.node_facts;
+            facts.onsets = observed.snapshot.node_facts.onsets;
+            // This history has seen only the end of each fault, and a trace from before a fault's start does not count.
+            for trace in &facts.traces {
+                for onset in &mut facts.onsets {
+                    onset.since = Time::micros((*onset.since).min(*trace.time));
+                }
+            }
         }
         self.stories_with(Some(&present))
     }
@@ -285,13 +292,14 @@ fn both_ends_of_a_fault_have_the_same_subject() {
     }
 }
 
-/// The servers' nodes see only a few packets in these. They have a finding of their own only if those show a stopped call.
+/// The servers' nodes see only a few packets in these. Without the observations, their findings join those of the clients only if
+/// they show a stopped call, and began at about the same time.
 #[test]
 fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
     for (name, has_own_finding) in [
         ("between-listens_on_localhost", false),
         ("kubeskoop-no_listen_port", false),
-        ("nika-dns_port_blocked", true),
+        ("nika-dns_port_blocked", false),
         ("nika-k8s_coredns_isolated", true),
     ] {
         let replay = named(name);
