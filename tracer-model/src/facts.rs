@@ -31,7 +31,7 @@ pub use self::{
     looks::{Egress, Holder, HostListener, HostPort, Look, LookTarget, MOST_LOOKS, TrackedCall},
     names::{
         AnsweringBackend, Capture, ClusterDns, Detours, FoundService, MissingName, NameFacts,
-        NameFlaw, NameForm, Relation, Replicas, WrongDnsAddress,
+        NameFlaw, NameForm, Relation, ReplicaAnswers, Replicas, WrongDnsAddress,
     },
     network::{
         BadPath, BrokenRoute, Chain, FirewallMatch, FirewallRule, ForwardingOff, InvalidPackets,

@@ -5,7 +5,7 @@ pub const FEWEST_FAILED: u64 = 5;
 /// So many calls must have been answered to be a past. A client that polls begins with a few requests that get an answer at once.
 pub const FEWEST_ANSWERED: u64 = 10;
 /// That past must begin so many seconds before the first call that fails. Those that are given up end long after they began.
-pub const SHORTEST_PAST: f64 = 10.0;
+pub const SHORTEST_PAST: f64 = 5.0;
 /// A smaller share of failed calls is no rise, and is only a warning even with a proven cause. Retries usually hide it.
 pub const SMALLEST_SHARE: f64 = 0.01;
 /// The odds of a failure must be so many times those of the past. So must the wait of an open call.

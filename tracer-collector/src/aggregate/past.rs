@@ -7,7 +7,11 @@ mod saved;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, hash::Hasher as _, time::SystemTime};
+use std::{
+    collections::BTreeMap,
+    hash::Hasher as _,
+    time::{Duration, SystemTime},
+};
 
 use siphasher::sip::SipHasher13;
 use tracer_model::{
@@ -74,6 +78,14 @@ impl Table {
         };
         self.failed.add(pod, called, calls.0.failed);
         self.add(&name, peer, calls, now);
+    }
+
+    /// Notes the age of the first connection whose calls were just booked. They may be the first of their row.
+    pub fn began(&mut self, pod: &Owner, peer: Peer, age: Duration) {
+        let rows = self.workloads.get_mut(workload(&pod.to_string()));
+        if let Some(row) = rows.and_then(|rows| rows.iter_mut().find(|row| row.peer == peer)) {
+            row.began(age.as_secs_f64().round() as u32);
+        }
     }
 
     /// The failed calls that were booked since the last time.

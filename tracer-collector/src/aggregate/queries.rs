@@ -1,10 +1,11 @@
 //! The sampled DNS queries of the window, each with its result. Only failures keep their names; the others keep hashes,
-//! which show whether they are in the same domain. [`groups`], [`load`] and [`paths`] turn them into facts.
+//! which show whether they are in the same domain. [`groups`], [`load`], [`paths`] and [`replicas`] turn them into facts.
 
 mod forwarded;
 mod groups;
 mod load;
 mod paths;
+mod replicas;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use tracer_common::dns::{
 };
 use tracer_model::facts::QueryResult;
 
+pub use self::replicas::Dispute;
 use super::searches::DnsName;
 use crate::{bpf::address::address, hooks::samples::Message, settings::NamePattern};
 

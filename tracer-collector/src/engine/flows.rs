@@ -127,7 +127,7 @@ impl Flows {
         for entry in flows.entries.values_mut() {
             entry.steps = VecDeque::new();
             entry.errors = Vec::new();
-            entry.take_calls();
+            entry.take_calls(Duration::ZERO);
         }
         Self { past, ..flows }
     }
@@ -199,7 +199,7 @@ impl Flows {
 
     fn read(&mut self) {
         let (now, step) = (Instant::now(), self.window / STEPS);
-        self.read_at = Some(now);
+        let pause = self.read_at.replace(now).map_or_default(|at| now - at);
         self.map.each(|place, flow| {
             // The flow has only connection attempts so far, perhaps from a port scan.
             if flow.counts == Counts::default() && flow.open.all == 0 && flow.path.samples == 0 {
@@ -266,9 +266,14 @@ impl Flows {
                 entry.container = resolver.container(owner, entry.latest.owner.cgroup_id);
             }
             if let Some(key) = entry.key().filter(|_| entry.is_current()) {
-                let calls = entry.take_calls();
+                let is_new = entry.booked.calls.all() == 0;
+                let calls = entry.take_calls(pause);
                 if calls.0.all() > 0 {
                     past.book(&key.0, Called::Row(peer(&key)), calls, time);
+                    if is_new {
+                        let created = Duration::from_nanos(entry.latest.created_ns);
+                        past.began(&key.0, peer(&key), monotonic().saturating_sub(created));
+                    }
                 }
             }
             entry.seen == now
@@ -396,8 +401,9 @@ fn most_important(mut flows: Vec<Flow>, most: usize) -> Vec<Flow> {
 }
 
 impl Entry {
-    /// The calls that have ended since the last time, and the seconds of a wait that has ended with them.
-    fn take_calls(&mut self) -> (past::Counts, f64) {
+    /// The calls that have ended in the pause since the last time, and the seconds of a wait that has ended with them. If calls
+    /// have failed, that wait counts until now, so that it shows when they began.
+    fn take_calls(&mut self, pause: Duration) -> (past::Counts, f64) {
         let (totals, waiting_ms) = (&self.latest.counts, self.open().longest_ms);
         let booked = &mut self.booked;
         let ended = |ending| totals.endings[ending as usize];
@@ -415,7 +421,10 @@ impl Entry {
         let ended_ms = match calls.failed {
             0 if waiting_ms >= waited_ms => 0,
             0 => waited_ms,
-            _ => waited_ms.max(self.latest.gave_up_ms.into()),
+            // A busy flow always has a call that has just begun.
+            _ if waited_ms < 1_000 => waited_ms.max(self.latest.gave_up_ms.into()),
+            _ => (waited_ms.saturating_add(pause.as_millis() as u32))
+                .max(self.latest.gave_up_ms.into()),
         };
         (calls, f64::from(ended_ms) / 1e3)
     }

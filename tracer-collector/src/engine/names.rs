@@ -395,6 +395,7 @@ impl Worker {
             self.sampler.step(samples, &report, &mut self.clients);
         names.skipped = self.parts.answers.missed(SKIPPED) + self.lost;
         for name in &mut names.facts.missing {
+            name.replicas = self.sampler.replicas(name);
             let past = lock(&self.parts.past);
             let row = (&*name.pod, past.name(&name.pod, &name.qname));
             name.past = past.of(row, true, Wait::default(), SystemTime::now());

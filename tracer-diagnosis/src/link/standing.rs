@@ -8,7 +8,7 @@ use serde::Serialize;
 use tracer_common::{protocol::Step, tcp::Outcome};
 use tracer_model::{
     event::{ServiceState, Signal, Start},
-    facts::Called,
+    facts::{Called, MissingName},
     fails::{FEWEST_FAILED, POD_ENDS, POD_LISTENS, POD_STARTS, SMALLEST_SHARE, TRIES},
     flow::Side,
     past::Counts,
@@ -20,7 +20,7 @@ use crate::causes::server_pod::port_closed::OTHER_PORT;
 use crate::evidence::traffic::errors::{Errors, Problem};
 use crate::evidence::{Evidence, Failure, lifecycle::Life};
 use crate::symptoms::{Group, Symptom, What, count::Count};
-use crate::thresholds::{SKEW, ratio};
+use crate::thresholds::{NXDOMAIN_CACHED, SKEW, ratio};
 use crate::words::seconds_between;
 
 /// Why failed calls give the state `fails`.
@@ -133,6 +133,7 @@ fn fact(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Option<F
     };
     let is_uneven = symptom.groups().iter().any(is_compared)
         || cause.id.has(Trait::OneReplica)
+        || symptom.missing_name.is_some_and(depends_on_replica)
         || symptom.followed.as_ref().is_some_and(|of| of.is_uneven());
     let fact =
         (is_uneven.then_some(Fact::DependsOnReceiver)).or(is_proven.then_some(Fact::ProvenCause))?;
@@ -176,6 +177,13 @@ const fn are_many_packets(symptom: &Symptom) -> bool {
     symptom.failed >= FEWEST_FAILED && !symptom.is_weak
 }
 
+/// For a short time, a replica may only have cached that a new name did not exist.
+fn depends_on_replica(name: &MissingName) -> bool {
+    let changed = name.found.as_ref().and_then(|found| found.since?.known());
+    let since = changed.unwrap_or(*name.since);
+    name.disagreeing().is_some() && seconds_between(since, *name.time) >= NXDOMAIN_CACHED
+}
+
 /// True if a replica asks for another that does not exist. The API server then shows no more than the DNS server does.
 fn lacks_member(symptom: &Symptom) -> bool {
     let replicas = (symptom.missing_name).and_then(|name| name.found.as_ref()?.replicas.as_ref());
@@ -211,7 +219,7 @@ fn works_never(evidence: &Evidence, symptom: &Symptom) -> bool {
         }
         _ if symptom.connect_result().is_some() => {
             let (failed, all) = counters.totals(symptom.pod, Signal::Connect);
-            symptom.dead.is_some()
+            symptom.dead.is_some_and(|of| of.attempts >= TRIES)
                 || last.is_some_and(|of| in_a_row(of) >= TRIES)
                 || failed >= all.max(TRIES)
                 || is_every_call()

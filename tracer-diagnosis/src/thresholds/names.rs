@@ -8,7 +8,7 @@ use tracer_common::slots::PROMPT_NS;
 pub const NAME_LATE: f64 = 10.0;
 /// The same as [`NAME_LATE`] for a Service that exists: its pods may be starting, and CoreDNS remembers NXDOMAIN for up to 30
 /// s.
-pub const NXDOMAIN_CACHED: f64 = 45.0;
+pub const NXDOMAIN_CACHED: f64 = 35.0;
 /// A name resolves again if no lookup has failed for so many seconds. One answer may come between two failures.
 pub const NAME_STAYS_RESOLVED: f64 = 3.0;
 /// One query goes round [`PATTERN`](super::PATTERN) times within this time. A server that probes itself waits a second

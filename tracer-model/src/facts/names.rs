@@ -9,6 +9,7 @@ use crate::event::{
     NoAddress, Start,
     question::{MASK, REDACTED},
 };
+use crate::fails::TRIES;
 use crate::{past::Past, time::Time};
 
 /// The facts of the window.
@@ -124,6 +125,26 @@ impl NameFlaw {
     }
 }
 
+/// What one replica of a DNS server has said of a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaAnswers {
+    /// Its own, not that of its Service.
+    pub address: IpAddr,
+    /// Answers with an address.
+    pub found: u64,
+    /// Answers that the name does not exist.
+    pub denied: u64,
+}
+
+impl MissingName {
+    /// A replica that keeps denying the name, and one that always has it.
+    pub fn disagreeing(&self) -> Option<[ReplicaAnswers; 2]> {
+        let mut all = self.replicas.iter().copied();
+        let denying = all.clone().find(|of| of.denied >= TRIES && of.found == 0)?;
+        Some([denying, all.find(|of| of.found >= TRIES && of.denied == 0)?])
+    }
+}
+
 /// The failed lookups of one name by one pod, or of all its other names together.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -160,6 +181,9 @@ pub struct MissingName {
     /// The server that gave this address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resolved_by: Option<SocketAddr>,
+    /// If several replicas of the server were asked for it: what each has said, in a sample of the queries.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replicas: Vec<ReplicaAnswers>,
     /// How often an address has followed a failure.
     pub recoveries: u64,
     /// True if the resolver tried search domains.

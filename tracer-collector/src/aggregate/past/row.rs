@@ -19,6 +19,9 @@ const HOUR: u32 = 3600;
 const DAY: u32 = 24 * HOUR;
 /// Two readings of the kernel's counters are at most so many seconds apart, with a margin for a busy node.
 const READING: u32 = 10;
+/// For so many seconds, a new row has steps of `FINE` seconds. A minute would be too coarse for so short a past.
+const YOUNG: u32 = 120;
+const FINE: u32 = 4;
 /// Answers are slower only if they take so many seconds longer. That is twice the coarsest tick of the kernel.
 const NOTABLY_SLOWER: f64 = 0.02;
 /// What the allocator adds to a block.
@@ -128,6 +131,15 @@ fn extended(earlier: Option<Period>, steps: &[Step]) -> Period {
     })
 }
 
+/// Answers that came while the first failed call waited do not show that it was better before.
+fn before_wait(mut before: Counts, steps: &[Step], [began, ended]: [u32; 2]) -> Counts {
+    let later = steps[steps.partition_point(|step| step.start() <= began)..].iter();
+    for step in later.take_while(|step| before.failed == 0 && step.start() < ended) {
+        before.answered = before.answered.saturating_sub(step.1.into());
+    }
+    before
+}
+
 /// The place at which the steps differ most. `difference` gets the calls before a step, that step, and the calls from it on.
 fn best_split(
     earlier: Counts,
@@ -165,6 +177,15 @@ impl Row {
         }
     }
 
+    /// Notes that the calls of its first reading began so many seconds earlier.
+    pub fn began(&mut self, age: u32) {
+        if let [only] = self.steps[..] {
+            self.first = self
+                .first
+                .min(only.start().saturating_sub(age.min(READING)));
+        }
+    }
+
     /// `predecessor`: see [`Self::predecessor`].
     pub fn add(&mut self, calls: Counts, waited: f64, predecessor: Option<Period>, now: u32) {
         // The clock may have been set back.
@@ -178,7 +199,12 @@ impl Row {
             self.answered = now;
         }
         let is_open = |step: &&mut Step| {
-            step.start() / MINUTE == now / MINUTE && (step.2 > 0 || calls.failed == 0)
+            let length = if now - self.first < YOUNG {
+                FINE
+            } else {
+                MINUTE
+            };
+            step.start() / length == now / length && (step.2 > 0 || calls.failed == 0)
         };
         if let Some(step) = self.steps.last_mut().filter(is_open) {
             step.add(calls);
@@ -231,19 +257,6 @@ impl Row {
         f64::from(time.saturating_sub(self.first)) >= waited + SHORTEST_PAST
     }
 
-    /// The part of its calls until `time` that had ended when one began that has waited so long by then. The others were made
-    /// beside that call, so they do not show that it was better before.
-    fn before_wait(&self, calls: Counts, waited: f64, time: u32) -> Option<Counts> {
-        let part = 1.0 - waited / f64::from(time.saturating_sub(self.first));
-        let [answered, failed] =
-            [calls.answered, calls.failed].map(|count| (count as f64 * part).round() as u64);
-        self.is_older(waited, time).then_some(Counts {
-            answered,
-            failed,
-            ..calls
-        })
-    }
-
     /// The rise of the failures that goes on, if there is one. `waited`: how long the latest failed calls have.
     fn rise(&self, predecessor: Option<Period>, waited: f64) -> Option<Worsening> {
         let (earlier, steps) = self.healthy();
@@ -251,13 +264,16 @@ impl Row {
         let find = |earlier: Option<Period>, replaced| {
             let counts = earlier.unwrap_or_default().counts;
             let place = best_split(counts, steps, |before, step, after| {
+                let past = before_wait(
+                    *before,
+                    steps,
+                    [step.start().saturating_sub(waited as u32), step.start()],
+                );
                 // Calls that were still waiting are missing in the failures before, and must not make those look rare.
                 let waited = waited * if before.failed > 0 { WORSE } else { 1.0 };
-                let past = match earlier {
-                    Some(_) => *before,
-                    None => self.before_wait(*before, waited, step.start())?,
-                };
-                (step.2 > 0 && after.is_clearly_above(&past)).then(|| after.difference(before))
+                let has_past = earlier.is_some() || self.is_older(waited, step.start());
+                (step.2 > 0 && has_past && after.is_clearly_above(&past))
+                    .then(|| after.difference(before))
             })?;
             Some(Worsening {
                 before: extended(earlier, &steps[..place]),

@@ -107,7 +107,7 @@ fn a_peer_has_the_past_of_the_one_that_it_replaces_but_not_of_one_that_goes_on()
 
 #[test]
 fn answers_that_came_while_the_first_failed_calls_waited_are_no_past() {
-    for (first_failure, is_worse) in [(35, false), (40, true)] {
+    for (first_failure, is_worse) in [(30, false), (35, true)] {
         let (mut table, row) = (Table::default(), (POD, server(1)));
         play(&mut table, row, [0, first_failure], calls(50, 0));
         for second in (first_failure..200).step_by(5) {
@@ -127,6 +127,26 @@ fn only_the_answers_before_that_wait_show_that_it_was_better() {
             table.add(POD, row.1, (calls(4, 1), waited), at(second));
         }
         assert_eq!(past(&table, row, 200).fails_more.is_some(), is_worse);
+    }
+}
+
+/// The first reading came 4 s after the first call, and the server hung from 4 s after that.
+#[test]
+fn a_few_seconds_of_answers_are_a_past_for_any_timeout() {
+    for (timeout, answered) in [(1, 7), (10, 7), (30, 0), (60, 0)] {
+        let (mut table, row) = (Table::default(), (POD, server(1)));
+        table.add(POD, row.1, (calls(24, 0), 0.0), at(4));
+        table
+            .workloads
+            .values_mut()
+            .for_each(|rows| rows[0].began(4));
+        let first = (8 + timeout..200).find(|second| second % 5 == 4).unwrap();
+        for second in (9..200).step_by(5) {
+            let failed = if second < first { 0 } else { 3 };
+            let waited = (calls(answered, failed), (first - 8) as f64);
+            table.add(POD, row.1, waited, at(second));
+        }
+        assert!(past(&table, row, 200).fails_more.is_some(), "{timeout}");
     }
 }
 

@@ -306,3 +306,24 @@ fn a_server_that_has_become_slow_has_no_quick_client() {
         assert_eq!(lab.sample(Side::Server).quick_clients.len(), clients);
     }
 }
+
+#[test]
+fn a_name_that_is_denied_sometimes_is_counted_by_replica() {
+    let mut lab = Lab::new();
+    for at in 0..10 {
+        let outcome = [Outcome::NxDomain, Outcome::NoError][at as usize % 2];
+        lab.ask(End::Sent(UPSTREAM), "db.corp", at, Some((outcome, 1)));
+        let missing = Some((Outcome::NxDomain, 1));
+        lab.ask(End::Sent(UPSTREAM), "db.corp.search", at, missing);
+    }
+    let mut hosts = [8, 8, 9, 9].into_iter().cycle();
+    lab.0
+        .find_backends(|_, _| Some([10, 0, 0, hosts.next()?].into()));
+    let [dispute] = &lab.0.disputes(|_, _| Some(Owner::other()))[..] else {
+        panic!("only one name has got both answers");
+    };
+    assert_eq!(dispute.name, "db.corp");
+    let counts = dispute.replicas.iter().map(|of| (of.denied, of.found));
+    // The first answer had no name yet.
+    assert_eq!(Vec::from_iter(counts), [(4, 0), (0, 5)]);
+}

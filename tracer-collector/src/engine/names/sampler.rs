@@ -8,13 +8,13 @@ use std::{
 use tracer_common::dns::{Outcome, SHARES, Sampling, sample::MORE, share_of};
 use tracer_model::{
     event::Signal,
-    facts::{QueryPath, QuerySample},
+    facts::{MissingName, QueryPath, QuerySample, ReplicaAnswers},
     flow::Side,
 };
 
 use super::{clients::Clients, clock::now_ns, recent::SECOND_NS, slowdowns::Slowdowns};
 use crate::{
-    aggregate::queries::{Asker, Queries},
+    aggregate::queries::{Asker, Dispute, Queries},
     bpf::maps::Samples,
     export::report::NodeReport,
     hooks::samples::Message,
@@ -65,6 +65,7 @@ pub struct Sampler {
     slowdowns: Slowdowns,
     facts: Vec<QuerySample>,
     paths: Vec<QueryPath>,
+    disputes: Vec<Dispute>,
     due_ns: u64,
 }
 
@@ -93,6 +94,7 @@ impl Sampler {
             slowdowns: Slowdowns::default(),
             facts: Vec::new(),
             paths: Vec::new(),
+            disputes: Vec::new(),
             due_ns: 0,
         }
     }
@@ -156,7 +158,7 @@ impl Sampler {
             maps.set(self.sampling);
         }
         if self.log.is_empty() {
-            (self.facts, self.paths) = Default::default();
+            (self.facts, self.paths, self.disputes) = Default::default();
         } else if now_ns >= self.due_ns {
             let began = thread_time();
             self.renew(clients);
@@ -164,6 +166,17 @@ impl Sampler {
             self.due_ns = now_ns + pause.as_nanos() as u64;
         }
         (self.facts.clone(), self.paths.clone())
+    }
+
+    /// What each replica of the DNS server has said of a name that resolves only sometimes.
+    pub fn replicas(&self, missing: &MissingName) -> Vec<ReplicaAnswers> {
+        let is_same = |of: &&Dispute| {
+            let rest = of.name.strip_prefix(&missing.qname);
+            rest.is_some_and(|rest| rest.is_empty() || missing.searched && rest.starts_with('.'))
+                && of.pod.to_string() == missing.pod
+        };
+        let dispute = self.disputes.iter().find(is_same);
+        dispute.map_or_default(|of| of.replicas.clone())
     }
 
     fn budget(&mut self, report: &NodeReport, now_ns: u64) -> u32 {
@@ -252,6 +265,7 @@ impl Sampler {
         self.paths = self.log.paths(now_ns(), &mut owner, |pod, seconds| {
             self.slowdowns.before_delay(pod, seconds)
         });
+        self.disputes = self.log.disputes(&mut owner);
         self.facts.clear();
         for (mut sample, asker) in self.log.samples(unix_ns, owner) {
             if sample.side == Side::Client

@@ -233,6 +233,11 @@ fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
         _ if fact.qname.is_empty() => Reason::ManyNames,
         _ if fact.flaw.is_some() => Reason::Malformed,
         _ if fact.in_hosts_file => Reason::InHostsFile,
+        Some(Relation::Same)
+            if is_settled && fact.answer == NoAddress::Nxdomain && fact.disagreeing().is_some() =>
+        {
+            Reason::UnknownToDns
+        }
         _ if fact.recoveries >= 2 && relation != Some(Relation::NotReady) => Reason::Sometimes,
         // No other spelling of a Service's name would help.
         _ if (is_of_cluster || relation == Some(Relation::OtherNamespace))

@@ -64,7 +64,14 @@ pub(super) fn describe(case: &Case, reason: Reason, fact: &MissingName) -> Descr
         .of_service(reason)
         .unwrap_or_else(|| words.of_resolver(reason));
     let resolved = fact.resolved.map(|at| *at);
-    if let Some(time) = resolved.filter(|_| !matches!(reason, Reason::Late | Reason::Sometimes)) {
+    if let Some([denying, other]) = fact.disagreeing() {
+        why = format!(
+            "{why}. In a sample, its replica {} denied the name in all {} answers, and its replica {} gave an address in all {}",
+            denying.address, denying.denied, other.address, other.found
+        );
+    } else if let Some(time) =
+        resolved.filter(|_| !matches!(reason, Reason::Late | Reason::Sometimes))
+    {
         why = format!(
             "{why}. Another lookup of it got an address at {}",
             case.clock(time)
@@ -478,6 +485,11 @@ impl Words<'_> {
                  servers disagree: list only nameservers that know the same names in resolv.conf",
                 other.ip()
             ),
+            None if fact.disagreeing().is_some() => {
+                format!(
+                    "{server} answered {name} without an address and then with one, {times} times"
+                )
+            }
             None => format!(
                 "{server} answered {name} without an address and then with one, {times} times. \
                  Either the record comes and goes, or the server's replicas or upstream \
