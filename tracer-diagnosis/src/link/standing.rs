@@ -100,7 +100,10 @@ pub fn expected<'a>(evidence: &Evidence<'a>, symptom: &Symptom) -> Option<&'a st
 
 fn fact(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Option<Fact> {
     // Nothing shows that these connections have lost a call, or that their caller expects them to work.
-    if symptom.mostly(Failure::may_be_idle_close) || may_be_provoked(evidence, symptom) {
+    if symptom.mostly(Failure::may_be_idle_close)
+        || may_be_provoked(evidence, symptom)
+        || lacks_member(symptom)
+    {
         return None;
     }
     // Anybody can try a port that a working pod does not have. That is the server's fault only if a Service sends calls there.
@@ -140,7 +143,7 @@ fn fact(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Option<F
     let is_enough = match symptom.what {
         What::State => true,
         What::Packets => are_many_packets(symptom),
-        What::Unresolved => symptom.failed >= TRIES && !lacks_member(symptom),
+        What::Unresolved => symptom.failed >= TRIES,
         // A program may try once whether a server is there.
         What::Counted(_) if symptom.failed < TRIES && !symptom.is_connecting() => false,
         _ => Count::of_symptom(evidence, symptom)
@@ -184,7 +187,7 @@ fn depends_on_replica(name: &MissingName) -> bool {
     name.disagreeing().is_some() && seconds_between(since, *name.time) >= NXDOMAIN_CACHED
 }
 
-/// True if a replica asks for another that does not exist. The API server then shows no more than the DNS server does.
+/// True if a replica asks for another that its StatefulSet does not have, as after a scale-down.
 fn lacks_member(symptom: &Symptom) -> bool {
     let replicas = (symptom.missing_name).and_then(|name| name.found.as_ref()?.replicas.as_ref());
     replicas.is_some_and(|of| of.has_client && of.lacks_host && !of.troubled)

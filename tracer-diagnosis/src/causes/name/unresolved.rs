@@ -238,7 +238,12 @@ fn reason(fact: &MissingName, last: std::time::SystemTime) -> Reason {
         {
             Reason::UnknownToDns
         }
-        _ if fact.recoveries >= 2 && relation != Some(Relation::NotReady) => Reason::Sometimes,
+        // The caches of a DNS server's replicas forget a pod at different times.
+        _ if fact.recoveries >= 2
+            && !matches!(relation, Some(Relation::NotReady | Relation::NoSuchHost)) =>
+        {
+            Reason::Sometimes
+        }
         // No other spelling of a Service's name would help.
         _ if (is_of_cluster || relation == Some(Relation::OtherNamespace))
             && is_outside

@@ -71,3 +71,19 @@ fn a_sample_beyond_all_limits_is_left_out() {
     }
     assert_eq!(answers.verdict().unwrap().findings[0].cause, "unknown");
 }
+
+#[test]
+fn a_replica_that_denies_a_service_is_named() {
+    let verdict = load("replica-denies-service").verdict().unwrap();
+    let finding = &verdict.findings[0];
+    assert_eq!(finding.cause, "service-unknown-to-dns");
+    assert_eq!(json!(finding.fails_because), "depends_on_receiver");
+    assert!(finding.sentence.contains("replica 10.244.1.4 denied"));
+}
+
+/// The other members keep asking for it.
+#[test]
+fn the_name_of_a_member_that_was_scaled_away_is_a_warning() {
+    let verdict = load("scaled-down-member").verdict().unwrap();
+    assert_eq!(json!(verdict.health), "warning", "{}", text(&verdict));
+}
