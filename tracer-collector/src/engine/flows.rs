@@ -419,7 +419,8 @@ impl Entry {
         (booked.calls, booked.answers) = (booked.calls.plus(calls), answers);
         let waited_ms = std::mem::replace(&mut booked.waited_ms, waiting_ms);
         let ended_ms = match calls.failed {
-            0 if waiting_ms >= waited_ms => 0,
+            // On a busy node, a reading may lack the open calls. So only an answer that took so long shows that the wait is over.
+            0 if waiting_ms >= waited_ms || ms < waited_ms.into() => 0,
             0 => waited_ms,
             // A busy flow always has a call that has just begun.
             _ if waited_ms < 1_000 => waited_ms.max(self.latest.gave_up_ms.into()),

@@ -8,6 +8,7 @@ use super::Fault;
 use crate::evidence::{Events, Evidence, counters::Counters, failure::median_wait};
 use crate::symptoms::{Symptom, What, count::is_every_try};
 use crate::thresholds::{CLIENTS_STOPPED, LONGEST_FLAP, OVER_AFTER, PATTERN, PAUSE_VARIES, SAMPLE};
+use crate::words::seconds_between;
 
 impl Fault<'_> {
     /// True if the failures have stopped for longer than their pace explains, and calls of the same pods have succeeded since.
@@ -26,6 +27,9 @@ impl Fault<'_> {
         let Some(quiet) = self.last().map(|last| counters.age(last)) else {
             return false;
         };
+        if self.symptoms().any(|of| may_pause(of, quiet)) {
+            return false;
+        }
         if quiet >= OVER_AFTER && self.symptoms().all(|of| has_got_endpoint(evidence, of)) {
             return true;
         }
@@ -96,6 +100,16 @@ impl Fault<'_> {
         }
         (PAUSE_VARIES * pauses.fold(0.0, f64::max)).min(LONGEST_FLAP)
     }
+}
+
+/// True if only some calls of a row fail, and so seldom that chance explains so many seconds without a failure.
+fn may_pause(symptom: &Symptom, quiet: f64) -> bool {
+    let rise = symptom.past.and_then(|past| past.fails_more);
+    rise.zip(symptom.last()).is_some_and(|(rise, last)| {
+        let (calls, lasted) = (rise.after.counts, seconds_between(*rise.after.since, last));
+        calls.failed < calls.answered
+            && quiet * (calls.failed as f64) < lasted * FEWEST_FAILED as f64
+    })
 }
 
 /// True if the pod of these calls was removed, as by a rollout that repairs its settings. No success of it can follow.
