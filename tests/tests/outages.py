@@ -146,10 +146,24 @@ def http_client():
 def grpc_client():
     import grpc
 
+    def connect(address):
+        return grpc.insecure_channel(f"ipv4:{address}:{PORT}", [("grpc.use_local_subchannel_pool", 1)])
+
+    shared = {address: connect(address) for address in CELL.addresses}
+
     def call(address, request, timeout):
-        # Each call has its own connection, because tracer cannot see a call that hangs beside others.
-        with grpc.insecure_channel(f"ipv4:{address}:{PORT}", [("grpc.use_local_subchannel_pool", 1)]) as link:
-            link.unary_unary("/Shop/Call").future(request.encode()).result(timeout)
+        # On a shared connection, tracer counts a call that hangs only once it is cancelled and another is answered.
+        if CELL.percent == 100 or CELL.timeout is None:
+            with connect(address) as link:
+                return link.unary_unary("/Shop/Call").future(request.encode()).result(timeout)
+        method = shared[address].unary_unary("/Shop/Call")
+        answer = method.future(request.encode())
+        try:
+            answer.result(timeout)
+        except grpc.FutureTimeoutError:
+            answer.cancel()
+            method(b"alive", PATIENCE)
+            raise
 
     return call
 

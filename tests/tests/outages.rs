@@ -112,7 +112,7 @@ impl Dice {
     }
 }
 
-/// So many outages, and the three lookalikes.
+/// So many outages, the three lookalikes, and gRPC calls that hang beside others.
 fn draw(seed: u64, count: usize, timeouts: &[Option<f64>]) -> Vec<Cell> {
     use Start::{Always, ClientRollout, Later, ServerRollout};
     let mut dice = Dice(seed);
@@ -151,6 +151,16 @@ fn draw(seed: u64, count: usize, timeouts: &[Option<f64>]) -> Vec<Cell> {
             seed: dice.roll(),
         });
     }
+    cells.push(Cell {
+        fault: "hang",
+        protocol: "grpc",
+        timeout: Some(1.0),
+        percent: 30,
+        start: Later,
+        workers: 40,
+        lookalike: None,
+        seed: dice.roll(),
+    });
     cells
 }
 

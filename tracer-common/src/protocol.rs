@@ -8,6 +8,7 @@ mod login;
 mod message;
 mod names;
 mod reader;
+mod streams;
 mod tls;
 
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};

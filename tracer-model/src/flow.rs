@@ -198,15 +198,26 @@ impl Traffic {
         });
         Counts {
             answer_seconds: self.answer_seconds,
-            ..Counts::of_connections(|ending| self.count(ending), self.answers, errors)
+            ..Counts::of_connections(|ending| self.count(ending), self.requests(), errors)
         }
+    }
+
+    /// The HTTP/2 calls that were cancelled before an answer.
+    pub fn cancelled(&self) -> u64 {
+        let own = self.errors.iter().find(|of| of.error.is_given_up());
+        own.map_or(0, |of| of.count)
+    }
+
+    /// The requests that have ended without ending their connection.
+    pub fn requests(&self) -> u64 {
+        self.answers.saturating_add(self.cancelled())
     }
 
     /// The answers that had no error, and did not break off.
     pub fn whole_answers(&self) -> u64 {
         let errors = self.errors.iter().filter(|of| of.error.fails_request());
         let broken = [Ending::CutOff, Ending::Stalled].map(|ending| self.count(ending));
-        (errors.map(|of| of.count).chain(broken)).fold(self.answers, u64::saturating_sub)
+        (errors.map(|of| of.count).chain(broken)).fold(self.requests(), u64::saturating_sub)
     }
 
     /// An estimate of the requests: at least one for each connection.

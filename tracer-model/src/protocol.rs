@@ -40,8 +40,13 @@ impl ProtocolError {
     pub const fn fails_request(self) -> bool {
         matches!(
             self.kind,
-            Kind::HttpStatus | Kind::StreamReset | Kind::GoAway
+            Kind::HttpStatus | Kind::StreamReset | Kind::GoAway | Kind::StreamCancelled
         )
+    }
+
+    /// True if that request got no answer, not even an error.
+    pub const fn is_given_up(self) -> bool {
+        matches!(self.kind, Kind::StreamCancelled)
     }
 
     /// Its class in the metrics. `None` for a client that leaves, because health checks do that too.

@@ -74,6 +74,8 @@ struct Entry {
 struct Booked {
     /// All its errors: those that fail connections, and those that fail requests.
     errors: [u64; 2],
+    /// The part of those requests that got no answer.
+    given_up: u64,
     /// The calls that the past has.
     calls: past::Counts,
     /// Their answers, and the milliseconds of those.
@@ -307,6 +309,7 @@ impl Flows {
                 None => entry.errors.push((start, ErrorCount { error, count })),
             }
             entry.booked.errors[usize::from(error.fails_request())] += count;
+            entry.booked.given_up += count * u64::from(error.is_given_up());
             entry.changed = now;
         });
     }
@@ -407,7 +410,8 @@ impl Entry {
         let (totals, waiting_ms) = (&self.latest.counts, self.open().longest_ms);
         let booked = &mut self.booked;
         let ended = |ending| totals.endings[ending as usize];
-        let all = past::Counts::of_connections(ended, totals.answers, booked.errors);
+        let all =
+            past::Counts::of_connections(ended, totals.answers + booked.given_up, booked.errors);
         let answers = [totals.answers, totals.answer_ms];
         let [count, ms] = [0, 1].map(|at| answers[at].saturating_sub(booked.answers[at]));
         // An answer that was booked may still break off. A later one then makes up for it.

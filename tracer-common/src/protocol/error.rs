@@ -32,6 +32,8 @@ named! {
         LoginLeft = "postgresql_client_left",
         /// The client has closed when MySQL asked for its full password, or for another authentication method.
         MysqlLeft = "mysql_client_left",
+        /// An HTTP/2 call was cancelled before its answer, and the server has answered another since.
+        StreamCancelled = "stream_cancelled",
     }
 }
 

@@ -115,6 +115,14 @@ impl Reader {
             );
         }
         let len = head.number::<0, 3>();
+        match (head.byte::<3>(), head.is_of_server) {
+            (HEADERS, false) => self.open_stream(head),
+            (RST_STREAM, _) if !head.is_of_server || head.number::<9, 4>() == CANCEL => {
+                self.cancel_stream(head);
+            }
+            (HEADERS | RST_STREAM, true) => self.answer_stream(head),
+            _ => {}
+        }
         let role = match (head.byte::<3>(), head.is_of_server) {
             (HEADERS, false) => {
                 self.count(head);

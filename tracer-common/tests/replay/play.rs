@@ -73,6 +73,7 @@ fn word(error: Error) -> String {
     match (error.kind().unwrap(), error.code()) {
         (Kind::HttpStatus, status) => return status.to_string(),
         (Kind::StreamReset, _) => "stream-reset",
+        (Kind::StreamCancelled, _) => "stream-cancelled",
         (Kind::GoAway, _) => "goaway",
         (Kind::PostgresLogin, code) if code == too_many => "limit",
         (Kind::RedisLogin, code) if code == Redis::Limit as u32 => "limit",

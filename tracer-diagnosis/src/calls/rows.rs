@@ -72,7 +72,8 @@ fn given_up(pair: &Pair) -> u64 {
     let all = endings::of_pair(pair);
     let count = |names: [&str; 2]| sum(names.map(|name| all.get(name).map_or(0, |of| of.count)));
     let overdue = count(["waiting", "connecting"]).saturating_sub(row.waiting);
-    sum([count(["given_up", "unaccepted"]), overdue]).min(row.failed)
+    let cancelled = traffic(pair).map_or(0, |all| all.cancelled());
+    sum([count(["given_up", "unaccepted"]), overdue, cancelled]).min(row.failed)
 }
 
 pub(crate) fn row(group: &Group, book: &Book) -> Row {

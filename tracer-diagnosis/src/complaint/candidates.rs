@@ -315,6 +315,7 @@ fn answered_names<'a>(pair: &Pair<'a>) -> Vec<(Option<&'a str>, u64)> {
 const fn ending_of(error: Kind) -> &'static str {
     match error {
         Kind::HttpStatus | Kind::StreamReset | Kind::GoAway => "http_error",
+        Kind::StreamCancelled => "given_up",
         Kind::PostgresLogin
         | Kind::MysqlLogin
         | Kind::RedisLogin

@@ -170,7 +170,7 @@ fn may_be_provoked(evidence: &Evidence, symptom: &Symptom) -> bool {
             Problem::ServerError | Problem::Unavailable | Problem::Limit => false,
             Problem::Login => !has_worked,
             // A scanner gets answers to some of its requests and handshakes too.
-            Problem::BadRequest | Problem::RateLimit | Problem::Http2 => true,
+            Problem::BadRequest | Problem::RateLimit | Problem::Http2 | Problem::Cancelled => true,
             _ => !(has_worked && works_no_more()),
         }
 }

@@ -227,6 +227,15 @@ fn errors(tally: &Tally, pods: &str) -> String {
         (pods, &*others)
     };
     let (some, what) = match tally.unit {
+        Unit::ErrorAnswers
+            if tally
+                .main()
+                .errors
+                .as_ref()
+                .is_some_and(|of| of.main().is_given_up()) =>
+        {
+            (counted(calls, "request", "requests"), "got no answer")
+        }
         Unit::ErrorAnswers => (counted(calls, "request", "requests"), "got an error"),
         _ => (
             counted(calls, "connection", "connections"),

@@ -37,7 +37,7 @@ pub fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {
 fn calls(traffic: &Traffic) -> u64 {
     let counts = traffic.counts();
     // An error may be counted a moment before its answer.
-    let ended = counts.all().min(sum([traffic.answers, traffic.ended()]));
+    let ended = counts.all().min(sum([traffic.requests(), traffic.ended()]));
     sum([ended, traffic.waiting]).max(traffic.connections())
 }
 

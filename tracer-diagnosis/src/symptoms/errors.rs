@@ -140,7 +140,7 @@ impl<'a, 'p> Finder<'a, 'p> {
             ),
         };
         let calls = if problem.is_of_requests() {
-            flow.traffic.answers
+            flow.traffic.requests()
         } else {
             flow.traffic.connections()
         };

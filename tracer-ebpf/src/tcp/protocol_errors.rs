@@ -7,7 +7,10 @@ use aya_ebpf::helpers::bpf_ktime_get_ns;
 use tracer_common::{
     Hook, event,
     exchange::{flag, since},
-    protocol::{ERRORS as LEN, Tally, error::CLASSES},
+    protocol::{
+        ERRORS as LEN, Tally,
+        error::{CLASSES, Error, Kind},
+    },
     tcp::{Failure, Outcome},
 };
 
@@ -65,7 +68,8 @@ fn tally(place: u32, flow_place: u32) -> Option<u32> {
             class,
             errors,
         );
-    } else if flow.counts.answers != 0
+    } else if error.0 != Error::new(Kind::StreamCancelled, 0).0
+        && flow.counts.answers != 0
         && (tally.reported_at == 0 || since(flow.answered_at, tally.reported_at) != 0)
     {
         // A client that also gets answers has only abandoned a spare connection.

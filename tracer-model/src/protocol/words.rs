@@ -51,7 +51,8 @@ impl ProtocolError {
             | Kind::PlainToTls
             | Kind::HandshakeLeft
             | Kind::LoginLeft
-            | Kind::MysqlLeft => None,
+            | Kind::MysqlLeft
+            | Kind::StreamCancelled => None,
         }
     }
 }
@@ -69,6 +70,7 @@ impl fmt::Display for ProtocolError {
         match self.kind {
             Kind::HttpStatus => write!(f, "the server answered with HTTP {code}"),
             Kind::StreamReset => write!(f, "the server reset an HTTP/2 stream with error {code}"),
+            Kind::StreamCancelled => write!(f, "an HTTP/2 call was cancelled before its answer"),
             Kind::GoAway => write!(f, "the server sent an HTTP/2 GOAWAY with error {code}"),
             Kind::PostgresLogin => match self.sqlstate() {
                 Some(state) => write!(f, "PostgreSQL refused the login with SQLSTATE {state}"),

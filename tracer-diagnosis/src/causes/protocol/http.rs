@@ -67,3 +67,16 @@ pub fn http2(ends: &Ends) -> Words {
         log: Side::Server,
     }
 }
+
+pub fn cancelled(ends: &Ends) -> Words {
+    Words {
+        headline: say!(
+            ends.case,
+            "some HTTP/2 calls to {} [get|got] no answer in time",
+            ends.server
+        ),
+        meaning: "The server answers other calls on the same connections".to_owned(),
+        unknown: "which calls these are, and whether their deadline had passed",
+        log: Side::Server,
+    }
+}

@@ -35,6 +35,7 @@ pub fn explain<'a>(symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
             (http::STATUS, Hop::ServerPod, http::status)
         }
         Problem::Http2 => (http::HTTP2, Hop::ServerPod, http::http2),
+        Problem::Cancelled => (http::HTTP2, Hop::ServerPod, http::cancelled),
         Problem::Login | Problem::Unavailable => (database::LOGIN, Hop::ServerPod, database::login),
         Problem::Limit => (database::LIMIT, Hop::ServerPod, database::limit),
         Problem::LoginLeft => (database::LEFT, Hop::ClientPod, database::left),
@@ -70,8 +71,12 @@ pub fn explain<'a>(symptom: &Symptom<'a>) -> Option<Explanation<'a>> {
     } else {
         errors.servers.first().copied()
     };
-    let waits_for =
-        answerer.filter(|_| matches!(errors.problem, Problem::ServerError | Problem::Http2));
+    let waits_for = answerer.filter(|_| {
+        matches!(
+            errors.problem,
+            Problem::ServerError | Problem::Http2 | Problem::Cancelled
+        )
+    });
     // Only the errors of a server lead along a chain, so they stay apart from its refusals.
     let scope = match errors.problem {
         _ if flow.via_proxy => "proxy",

@@ -27,6 +27,8 @@ pub enum Problem {
     BadRequest,
     /// A reset stream, or GOAWAY.
     Http2,
+    /// HTTP/2 calls are cancelled before their answers.
+    Cancelled,
     /// A database refuses this client.
     Login,
     /// A database starts, stops or recovers.
@@ -55,6 +57,7 @@ impl Problem {
             (Kind::HttpStatus, ..=499 | 501 | 505) => Self::BadRequest,
             (Kind::HttpStatus, _) => Self::ServerError,
             (Kind::StreamReset | Kind::GoAway, _) => Self::Http2,
+            (Kind::StreamCancelled, _) => Self::Cancelled,
             (Kind::PostgresLogin, _) => match error.sqlstate().as_deref() {
                 Some("53300") => Self::Limit,
                 Some("57P03") => Self::Unavailable,
@@ -78,7 +81,7 @@ impl Problem {
     pub const fn is_of_requests(self) -> bool {
         matches!(
             self,
-            Self::ServerError | Self::RateLimit | Self::BadRequest | Self::Http2
+            Self::ServerError | Self::RateLimit | Self::BadRequest | Self::Http2 | Self::Cancelled
         )
     }
 }
