@@ -2,6 +2,7 @@
 
 mod failed;
 mod peer;
+mod rollouts;
 mod row;
 mod saved;
 #[cfg(test)]
@@ -25,7 +26,7 @@ pub use self::{
     peer::Peer,
     row::{Sum, Wait},
 };
-use self::{peer::MOST_ROWS, row::Row};
+use self::{peer::MOST_ROWS, rollouts::Rollouts, row::Row};
 
 /// Most bytes of all rows. Above it, those that were not used for the longest time are removed.
 const MOST_BYTES: usize = 7_680 << 10;
@@ -43,6 +44,8 @@ pub struct Table {
     /// In seconds since 1970, as all times here.
     swept: u32,
     failed: FailedCalls,
+    /// Of the workloads that look up names.
+    rollouts: Rollouts,
 }
 
 impl Default for Table {
@@ -54,6 +57,7 @@ impl Default for Table {
             workloads: BTreeMap::new(),
             swept: 0,
             failed: FailedCalls::default(),
+            rollouts: Rollouts::default(),
         }
     }
 }
@@ -114,7 +118,9 @@ impl Table {
             rows.push(Row::new(peer, now));
             rows.len() - 1
         });
-        let earlier = rows[own].predecessor(rows, now);
+        let is_name = matches!(peer, Peer::Name(_));
+        let rollout = is_name.then(|| self.rollouts.note(workload(pod), pod, now));
+        let earlier = rows[own].predecessor(rows, rollout.flatten(), now);
         rows[own].add(calls, waited, earlier, now);
     }
 
@@ -193,6 +199,7 @@ impl Table {
             rows.shrink_to_fit();
             !rows.is_empty()
         });
+        (self.rollouts).retain(|workload| self.workloads.contains_key(workload));
     }
 
     /// The memory of all rows and their workloads.

@@ -33,7 +33,7 @@ pub enum Fact {
     DependsOnReceiver,
     /// No connect, login, handshake or query succeeds, and the caller keeps trying.
     NothingWorks,
-    /// The calls worked with the peer whose place this one has taken.
+    /// The calls worked with the peer whose place this one has taken, or before a rollout of the caller.
     BeganWithRollout,
     /// The share of failures is clearly above the row's own past.
     BetterBefore,

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 use tracer_model::{
     fails::{
-        FEWEST_ANSWERED, FEWEST_FAILED, ROLLOUT, SHORTEST_HANG, SHORTEST_PAST, SMALLEST_SHARE,
-        WORSE,
+        FEWEST_ANSWERED, FEWEST_FAILED, POD_LISTENS, ROLLOUT, SHORTEST_HANG, SHORTEST_PAST,
+        SMALLEST_SHARE, WORSE,
     },
     past::{Counts, Past, Period, Worsening},
     time::Time,
@@ -284,11 +284,26 @@ impl Row {
         find(earlier, false).or_else(|| find(Some(predecessor?), true))
     }
 
-    /// The calls of the peer whose place this one has taken, while this one is new and has failures.
-    pub fn predecessor(&self, rows: &[Self], now: u32) -> Option<Period> {
+    /// The calls of the peer whose place this one has taken, while this one is new and has failures. After a `rollout` of
+    /// the caller, those of all its earlier peers of this kind.
+    pub fn predecessor(&self, rows: &[Self], rollout: Option<u32>, now: u32) -> Option<Period> {
         let has_failed = || self.steps.iter().any(|step| step.2 > 0);
         (now.saturating_sub(self.first) < ROLLOUT && has_failed()).then_some(())?;
-        self.replaced(rows, now).map(Self::usual)
+        let replaced = self.replaced(rows, now).map(Self::usual);
+        replaced.or_else(|| self.before_rollout(rows, rollout?, now))
+    }
+
+    /// `None` unless this row began with that rollout, and outlasts the start of a pod.
+    fn before_rollout(&self, rows: &[Self], rollout: u32, now: u32) -> Option<Period> {
+        let lasts = f64::from(now.saturating_sub(self.first)) >= POD_LISTENS;
+        (self.first.checked_sub(rollout)? < ROLLOUT && lasts).then_some(())?;
+        let is_earlier =
+            |other: &&Self| other.peer.role() == self.peer.role() && other.first < rollout;
+        let earlier = rows.iter().filter(is_earlier).map(Self::usual);
+        earlier.reduce(|all, more| Period {
+            counts: round(all.counts.plus(more.counts)),
+            ..all
+        })
     }
 
     /// That peer had the same port, and its calls stopped when these began. Of several, the one with the largest share of failures.

@@ -7,7 +7,7 @@ use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
 use serde_json::Deserializer;
 
-use super::{FailedCalls, MOST_BYTES, Row, Table};
+use super::{MOST_BYTES, Row, Table};
 
 /// Raised when a field changes its meaning.
 const FORMAT: u32 = 1;
@@ -56,8 +56,7 @@ impl Table {
         let table = Self {
             key: head.key,
             workloads: workloads.context("it is damaged")?,
-            swept: 0,
-            failed: FailedCalls::default(),
+            ..Self::default()
         };
         let mut rows = table.workloads.values().flatten();
         ensure!(rows.all(Row::is_in_order), "its times are out of order");

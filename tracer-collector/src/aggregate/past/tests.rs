@@ -106,6 +106,30 @@ fn a_peer_has_the_past_of_the_one_that_it_replaces_but_not_of_one_that_goes_on()
 }
 
 #[test]
+fn a_missing_name_that_came_with_a_rollout_is_worse_than_the_earlier_names() {
+    for (pod, until, is_worse) in [
+        (NEW_POD, 130, true),
+        (NEW_POD, 110, false),
+        (POD, 130, false),
+    ] {
+        let mut table = Table::default();
+        let [known, missing] = ["db", "dbb"].map(|name| table.name(POD, name));
+        play(&mut table, (POD, known), [0, 100], calls(1, 0));
+        for second in (100..until).step_by(5) {
+            play(&mut table, (pod, known), [second, second + 1], calls(1, 0));
+            play(
+                &mut table,
+                (pod, missing),
+                [second, second + 1],
+                calls(0, 5),
+            );
+        }
+        let change = past(&table, (pod, missing), until).fails_more;
+        assert_eq!(change.map(|of| of.replaced), is_worse.then_some(true));
+    }
+}
+
+#[test]
 fn answers_that_came_while_the_first_failed_calls_waited_are_no_past() {
     for (first_failure, is_worse) in [(30, false), (35, true)] {
         let (mut table, row) = (Table::default(), (POD, server(1)));
