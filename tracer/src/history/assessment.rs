@@ -71,16 +71,16 @@ fn stopped_with_pod(evidence: &Evidence, symptom: &Symptom) -> bool {
         && last.is_some_and(|of| was_ending(&evidence.counters, of))
 }
 
-/// True if such calls had failed before the window too, without a rise. A missing past makes no failure harmless.
-/// Only if the server's kernel has replied: a node that loses packets may have done so since before the agent started.
+/// True if the server's kernel has replied, so that the peer can be reached: a node that loses packets may have done so since
+/// before the agent started. Refusals must also have been as frequent before the window.
 fn is_usual(evidence: &Evidence, symptom: &Symptom) -> bool {
     let counters = &evidence.counters;
-    let has_arrived = symptom.connect_result() == Some(Outcome::Refused)
-        || symptom.what == What::Established(Outcome::Unanswered);
-    symptom.past.filter(|_| has_arrived).is_some_and(|past| {
-        let is_old = counters.age(past.all.since) > counters.snapshot.window_seconds;
-        is_old && past.all.counts.failed / 2 >= symptom.failed
-    })
+    let is_refused = symptom.connect_result() == Some(Outcome::Refused);
+    symptom.what == What::Established(Outcome::Unanswered)
+        || symptom.past.filter(|_| is_refused).is_some_and(|past| {
+            let is_old = counters.age(past.all.since) > counters.snapshot.window_seconds;
+            is_old && past.all.counts.failed / 2 >= symptom.failed
+        })
 }
 
 /// The counter by peer that includes these failures, if one does.
@@ -143,6 +143,13 @@ mod tests {
         };
         assert_eq!(assessment.node[&Kind::Connect], expected);
         assert_eq!(towards_n2(&assessment), expected);
+    }
+
+    #[test]
+    fn long_polls_count_against_no_peer_from_their_first_minute() {
+        let assessment = assessed("long-polls-through-service", |_| {});
+        let tally = assessment.peers[&(Kind::Unanswered, "n2".to_owned())];
+        assert!(tally.all > 0 && tally.harmless == tally.all, "{tally:?}");
     }
 
     #[test]

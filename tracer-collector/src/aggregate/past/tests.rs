@@ -141,10 +141,10 @@ fn answers_that_came_while_the_first_failed_calls_waited_are_no_past() {
     }
 }
 
-/// A new replica got its first long poll after 17 s. That poll was given up 10 s later.
+/// A new replica got its first long poll after 17 s. That poll was given up before the reading at 30 s.
 #[test]
 fn only_the_answers_before_that_wait_show_that_it_was_better() {
-    for (waited, is_worse) in [(0.1, true), (10.0, false)] {
+    for (waited, is_worse) in [(0.1, true), (13.0, false)] {
         let (mut table, row) = (Table::default(), (POD, server(1)));
         play(&mut table, row, [0, 30], calls(5, 0));
         for second in (30..200).step_by(5) {

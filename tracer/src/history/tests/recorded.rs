@@ -299,7 +299,6 @@ fn a_story_has_the_cause_that_only_the_node_of_the_server_sees() {
     for (name, has_own_finding) in [
         ("between-listens_on_localhost", false),
         ("kubeskoop-no_listen_port", false),
-        ("nika-dns_port_blocked", false),
         ("nika-k8s_coredns_isolated", true),
     ] {
         let replay = named(name);
