@@ -9,7 +9,7 @@ mod replicas;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::VecDeque, hash::BuildHasher as _, net::IpAddr, ops::Range};
+use std::{collections::VecDeque, hash::BuildHasher as _, net::IpAddr, ops::Range, sync::Arc};
 
 use foldhash::{HashMap, fast::RandomState};
 use tracer_common::dns::{
@@ -17,9 +17,11 @@ use tracer_common::dns::{
     sample::{AT_SERVER, LAST, MORE, OVER_TCP, TRUNCATED},
     share_of,
 };
-use tracer_model::facts::QueryResult;
+use tracer_model::{
+    facts::{QueryResult, ReplicaAnswers},
+    owner::Owner,
+};
 
-pub use self::replicas::Dispute;
 use super::searches::DnsName;
 use crate::{bpf::address::address, hooks::samples::Message, settings::NamePattern};
 
@@ -46,6 +48,17 @@ pub struct Asker {
     pub netns: u32,
     /// The process that has sent a query.
     pub pid: u32,
+}
+
+/// A name that one pod has asked for, with its search domain.
+#[derive(Clone, Debug)]
+pub struct Dispute {
+    /// Who has asked.
+    pub pod: Arc<Owner>,
+    /// The name in the queries.
+    pub name: String,
+    /// What each replica has said.
+    pub replicas: Vec<ReplicaAnswers>,
 }
 
 /// One transmission of a query.

@@ -84,7 +84,7 @@ pub(super) fn revise(histories: &mut [(String, History)], answers: &[Observed]) 
 }
 
 /// Gives the faults that go on the causes of the present verdict, which also has the API server's objects and a trace.
-/// A fault that no node has recorded is added.
+/// A fault that no node has recorded is added, unless it is only noted.
 pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers, now: SystemTime) {
     present.judge(|cluster, question, judgement| {
         let outliers = cluster.connections.outliers();
@@ -92,7 +92,7 @@ pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers
         let places: HashMap<Id, InChain> = places(&judgement.chains).collect();
         for (number, chain) in judgement.chains.iter().enumerate().take(MOST_FINDINGS) {
             let finding = finding(chain, &context);
-            if finding.is_over || finding.weight <= Weight::Noted {
+            if finding.is_over || finding.weight == Weight::Harmless {
                 continue;
             }
             let cause = Cause::of(chain.root, &finding, false);
@@ -125,7 +125,7 @@ pub(super) fn add_present(histories: &mut [(String, History)], present: &Answers
             // A node that is down has no history, so another one gets the finding about it.
             let home = home.or((!cluster.has_answered(node)).then_some(0));
             if let Some((_, history)) = home
-                .filter(|_| !has_root)
+                .filter(|_| !has_root && finding.weight > Weight::Noted)
                 .and_then(|home| histories.get_mut(home))
             {
                 history

@@ -8,21 +8,10 @@ use tracer_model::{
     owner::Owner,
 };
 
-use super::{Asker, Queries, paths::Backend};
+use super::{Asker, Dispute, Queries, paths::Backend};
 
 /// Most replicas that are listed for one name.
 const MOST: usize = 16;
-
-/// A name that one pod has asked for, with its search domain.
-#[derive(Clone, Debug)]
-pub struct Dispute {
-    /// Who has asked.
-    pub pod: Arc<Owner>,
-    /// The name in the queries.
-    pub name: String,
-    /// What each replica has said.
-    pub replicas: Vec<ReplicaAnswers>,
-}
 
 impl Queries {
     /// Counts only the queries whose backend is known.

@@ -2,7 +2,7 @@ use tracer_common::{
     AF_INET,
     dns::{Sample, sample::ANSWER},
 };
-use tracer_model::{facts::QuerySample, flow::Side, owner::Owner};
+use tracer_model::{facts::QuerySample, flow::Side};
 
 use super::*;
 
