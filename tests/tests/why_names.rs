@@ -267,13 +267,14 @@ fn a_flood_of_names_gets_a_count_and_hides_no_other_pod() {
             });
             case.expect_after_all(cart.host, &[&[NO_NAME, "\"kafka\"", " 8 lookups"]]);
             case.expect_after_all(flood.host, &[&[MANY_NAMES, "such as \"r"]]);
-            let metrics = case.metrics();
-            let counted = metrics.count(UNRESOLVED, &flood.host.netns.labels());
-            let skipped = metrics.count("tracer_node_dns_skipped_answers_total", &[]);
-            assert!(
-                counted <= NAMES && counted + skipped >= NAMES,
-                "{counted} and {skipped}"
-            );
+            // A lookup counts only once no further step of it can follow.
+            eventually(Duration::from_secs(30), || {
+                let metrics = case.metrics();
+                let counted = metrics.count(UNRESOLVED, &flood.host.netns.labels());
+                let skipped = metrics.count("tracer_node_dns_skipped_answers_total", &[]);
+                let is_whole = counted <= NAMES && counted + skipped >= NAMES;
+                ensure(is_whole, || format!("{counted} and {skipped}"))
+            });
             case.await_count(web.host, UNRESOLVED, &[], 0);
         },
     );

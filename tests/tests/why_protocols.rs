@@ -127,18 +127,15 @@ fn failed_handshakes_name_the_end_and_the_alert() {
                 &format!("--tls-max 1.2 https://{}/", vault.at(8001)),
                 "no_handshake",
             );
-            for asked in [strict, web] {
-                expect(
-                    case,
-                    asked,
-                    &[
-                        "[tls-handshake-failed]",
-                        "unknown ca",
-                        "3 of 3 connections",
-                        "after the server's hello",
-                    ],
-                );
-            }
+            let rejected = [
+                "[tls-handshake-failed]",
+                "unknown ca",
+                "3 of 3 connections",
+                "after the server's hello",
+            ];
+            expect(case, strict, &rejected);
+            // The server has the faults of all its clients.
+            case.expect_if_asked(web, &[&["[tls-handshake-abandoned]"], &rejected]);
             for asked in [bare, vault] {
                 expect(
                     case,
