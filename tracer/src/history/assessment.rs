@@ -71,13 +71,17 @@ fn stopped_with_pod(evidence: &Evidence, symptom: &Symptom) -> bool {
         && last.is_some_and(|of| was_ending(&evidence.counters, of))
 }
 
-/// True if the server's kernel has replied, so that the peer can be reached: a node that loses packets may have done so since
-/// before the agent started. Refusals must also have been as frequent before the window.
+/// True if such calls had failed before the window too, without a rise. Only if the server's kernel has replied: a node that loses
+/// packets may have done so since before the agent started.
+///
+/// Requests to a Service need no such past, because only the state raises alerts about them. Those to a node do: a client may
+/// call a paused node over TCP for the first time.
 fn is_usual(evidence: &Evidence, symptom: &Symptom) -> bool {
     let counters = &evidence.counters;
-    let is_refused = symptom.connect_result() == Some(Outcome::Refused);
-    symptom.what == What::Established(Outcome::Unanswered)
-        || symptom.past.filter(|_| is_refused).is_some_and(|past| {
+    let is_given_up = symptom.what == What::Established(Outcome::Unanswered);
+    let has_arrived = is_given_up || symptom.connect_result() == Some(Outcome::Refused);
+    is_given_up && symptom.service().is_some()
+        || symptom.past.filter(|_| has_arrived).is_some_and(|past| {
             let is_old = counters.age(past.all.since) > counters.snapshot.window_seconds;
             is_old && past.all.counts.failed / 2 >= symptom.failed
         })
@@ -146,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn long_polls_count_against_no_peer_from_their_first_minute() {
+    fn long_polls_count_against_no_service_from_their_first_minute() {
         let assessment = assessed("long-polls-through-service", |_| {});
         let tally = assessment.peers[&(Kind::Unanswered, "n2".to_owned())];
         assert!(tally.all > 0 && tally.harmless == tally.all, "{tally:?}");
