@@ -106,12 +106,10 @@ fn fact(evidence: &Evidence, symptom: &Symptom, cause: &Explanation) -> Option<F
     {
         return None;
     }
-    // Anybody can try a port that a working pod does not have. That is the server's fault only if a Service sends calls there, or
-    // if several callers expect it.
+    // Anybody can try a port that a working pod does not have. That is the server's fault only if a Service sends calls there.
     if symptom.what == What::Packets
         && cause.id == OTHER_PORT
         && !evidence.is_endpoint(symptom.server)
-        && symptom.events.distinct(Failure::host) <= 1
     {
         return None;
     }
